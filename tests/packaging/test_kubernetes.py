@@ -160,7 +160,7 @@ def commands_of(way: str) -> list[str]:
 
 @pytest.mark.needs("kubectl", "minutes")
 def test_a_process_gets_the_worker_s_account_and_nothing_of_the_administrator(cluster: AdminCluster) -> None:
-    account, _ = commands_of("A process")
+    account, *_ = commands_of("A process")
     cluster.run(account)
     who = "kubectl --kubeconfig worker.kubeconfig auth whoami --output jsonpath={.status.userInfo.username}"
     assert cluster.run(who) == "system:serviceaccount:replace-etcd:replace-etcd"
