@@ -29,10 +29,10 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Survey, SurveyRequest
 from replace_etcd.temporal import replacements
-from tests.robustness.nodes import Cluster, ModelCluster
-from tests.robustness.proxy import Call
-from tests.robustness.real_etcd import RealCluster
-from tests.robustness.room import MADE_AT_ONCE, Room, a_room
+from tests.support.faults.nodes import Cluster, ModelCluster
+from tests.support.faults.proxy import Call
+from tests.support.faults.real_etcd import RealCluster
+from tests.support.faults.room import MADE_AT_ONCE, Room, a_room
 from workflows.survey import SurveyEtcd
 
 QUEUE = "benchmarks"

@@ -28,7 +28,7 @@ from replace_etcd.models.result import ReplacementResult
 from replace_etcd.step import HEARTBEAT_SECONDS
 from replace_etcd.temporal.service import register_search_attributes
 from replace_etcd.temporal.task_queues import waits_of
-from tests.workflows.script import Script
+from tests.support.script import Script
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 
 AN_HOUR = int(3600 / HEARTBEAT_SECONDS)

@@ -24,10 +24,10 @@ from lab.options import LabOptions
 from replace_etcd.cluster import VOLUME
 from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasResult, Stage
 from replace_etcd.models.result import Outcome
-from tests.api.conftest import Apis
-from tests.e2e.conftest import NAMESPACE, Scene, scene_of
 from tests.support.another_user_cluster import AnotherUserCluster
+from tests.support.api import Apis
 from tests.support.holds import waiting
+from tests.support.scene import NAMESPACE, Scene, scene_of
 
 NODE, FAILED, SURVIVOR, ELSEWHERE = "node-2", "kube-etcd-1", "kube-etcd-0", "node-3"
 UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000")

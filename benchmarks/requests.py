@@ -16,11 +16,11 @@ from benchmarks.models import Model, save
 from benchmarks.say import say
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.robustness.etcdctl import Answer
-from tests.robustness.nodes import ModelCluster
-from tests.robustness.proxy import Call, command_of
-from tests.robustness.room import Room, a_room, worker
-from tests.robustness.user_cluster import FAILED
+from tests.support.faults.etcdctl import Answer
+from tests.support.faults.nodes import ModelCluster
+from tests.support.faults.proxy import Call, command_of
+from tests.support.faults.room import Room, a_room, worker
+from tests.support.faults.user_cluster import FAILED
 
 QUEUE = "requests"
 LIMIT = "--command-timeout="

@@ -31,6 +31,8 @@ from tests.support.servers import server
 
 __all__ = ["server"]
 
+pytest.register_assert_rewrite("tests.support.scene", "tests.support.attack")
+
 ON_A_REAL_CONTROL_PLANE = re.compile(r"\[(.*-)?real(-.*)?\]")
 BY_THEMSELVES = {"e2e", "attacks"}
 MATRIX = "robustness/test_quick_tier"

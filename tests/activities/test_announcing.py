@@ -13,7 +13,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.record import events
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import IDENTITY, SETTINGS, Bench
+from tests.support.activity_bench import IDENTITY, SETTINGS, Bench
 
 
 async def told(bench: Bench, number: int) -> list[Object]:

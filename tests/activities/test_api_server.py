@@ -19,9 +19,9 @@ from replace_etcd.cluster import CONFIG_MAP, POD, AdminCluster
 from replace_etcd.errors import ClusterError, NotStarted, Unauthenticated
 from replace_etcd.kubernetes import api_server
 from replace_etcd.kubernetes.admin_cluster import connect
-from tests.lab.conftest import KINDS
-from tests.lab.world import World
 from tests.support.busy_api_server import too_busy_for
+from tests.support.lab.control_plane import KINDS
+from tests.support.lab.world import World
 
 RBAC = "rbac.authorization.k8s.io"
 ONLY_REAL = pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True)

@@ -20,9 +20,9 @@ from lab.pki import AdminPki
 from replace_etcd.cluster import Kind
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.admin_cluster import ConfigException, connect
-from tests.lab.conftest import KINDS
-from tests.lab.kubectl import Kubectl
-from tests.lab.world import World
+from tests.support.lab.control_plane import KINDS
+from tests.support.lab.kubectl import Kubectl
+from tests.support.lab.world import World
 
 WHO_AM_I = Kind("authentication.k8s.io/v1", "selfsubjectreviews", "SelfSubjectReview", namespaced=False)
 REVIEW = {"apiVersion": WHO_AM_I.api_version, "kind": WHO_AM_I.kind}

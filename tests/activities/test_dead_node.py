@@ -14,8 +14,8 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.nodes import NODE_LEASES
 from replace_etcd.models.orders import Done, NodeDownOrder, Order
 from replace_etcd.models.phase import Phase
-from tests.activities.conftest import Bench
-from tests.lab.world import World
+from tests.support.activity_bench import Bench
+from tests.support.lab.world import World
 
 SILENT_SINCE = "2026-01-01T00:00:00.000000Z"
 LATER = "2026-01-01T00:00:10.000000Z"

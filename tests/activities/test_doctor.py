@@ -13,8 +13,8 @@ from replace_etcd.models.diagnosis import Diagnosed, DiagnosisRequest
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import IDENTITY, Bench
-from tests.lab.world import World
+from tests.support.activity_bench import IDENTITY, Bench
+from tests.support.lab.world import World
 from tests.support.limited_worker import worker
 
 __all__ = ["worker"]

@@ -36,7 +36,7 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.activities.conftest import SETTINGS, Bench, now
+from tests.support.activity_bench import SETTINGS, Bench, now
 from tests.support.stored_record import is_cordoned, read, write
 
 FURTHEST = [(Phase.SNAPSHOTTING, RemovalDidNotStart), (Phase.REMOVING, OutcomeUnknown)]

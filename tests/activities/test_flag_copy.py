@@ -21,7 +21,7 @@ from replace_etcd.record.by_hand.completion import Completion
 from replace_etcd.record.by_hand.names import names
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from tests.activities.conftest import SETTINGS, Bench
+from tests.support.activity_bench import SETTINGS, Bench
 from tests.support.records import record
 
 STATE, ORIGINAL, COPY = "ETCD_INITIAL_CLUSTER_STATE", "etcd-options", "kube-etcd-replacement-options"

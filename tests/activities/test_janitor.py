@@ -25,11 +25,11 @@ from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import SETTINGS, Bench, now
-from tests.lab.nodes.waiting import until
-from tests.lab.world import World
+from tests.support.activity_bench import SETTINGS, Bench, now
+from tests.support.lab.world import World
 from tests.support.limited_worker import RBAC, worker
 from tests.support.stored_record import is_cordoned, read, write
+from tests.support.waiting import until
 
 __all__ = ["worker"]
 

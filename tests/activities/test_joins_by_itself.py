@@ -21,8 +21,8 @@ from replace_etcd.kubernetes.pod_template import nothing_to_edit
 from replace_etcd.models.orders import NewMemberOrder, Order, PdbOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from tests.activities.conftest import Bench
 from tests.support import stored_record
+from tests.support.activity_bench import Bench
 
 SURVIVORS = [
     Member(id=i, name=f"kube-etcd-{n}", peer_urls=[f"https://e-{n}:2380"]) for n, i in ((0, "a0"), (2, "c2"))

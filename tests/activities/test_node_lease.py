@@ -16,8 +16,8 @@ from replace_etcd.models.orders import Done, NodeTaken, Order, UncordonOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.record.fence import fenced
 from replace_etcd.step import step
-from tests.activities.conftest import Bench
-from tests.lab.world import World
+from tests.support.activity_bench import Bench
+from tests.support.lab.world import World
 from tests.support.stored_record import give_to
 
 

@@ -10,7 +10,7 @@ from replace_etcd.errors import PreconditionFailed, Recovered
 from replace_etcd.models.orders import DeletionOrder, Order, PdbOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
-from tests.activities.conftest import Bench
+from tests.support.activity_bench import Bench
 
 ORIGINAL = {
     "apiVersion": "policy/v1",

@@ -8,7 +8,7 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.resume import check_record
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.activities.conftest import SETTINGS, Bench
+from tests.support.activity_bench import SETTINGS, Bench
 
 
 @pytest.mark.parametrize(

@@ -22,10 +22,10 @@ from replace_etcd.preflight.access import enough_answer
 from replace_etcd.preflight.rights import Right
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import IDENTITY, SETTINGS, ScriptedRuns
-from tests.lab.conftest import KINDS
-from tests.lab.world import World
+from tests.support.activity_bench import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.exec_node import node
+from tests.support.lab.control_plane import KINDS
+from tests.support.lab.world import World
 from tests.support.limited_worker import grant, worker
 
 __all__ = ["node", "worker"]

@@ -20,8 +20,8 @@ from replace_etcd.preflight.rights import (
 )
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import IDENTITY, SETTINGS, Bench
-from tests.lab.world import World
+from tests.support.activity_bench import IDENTITY, SETTINGS, Bench
+from tests.support.lab.world import World
 from tests.support.limited_worker import grant, worker
 
 __all__ = ["worker"]

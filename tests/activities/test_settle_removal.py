@@ -7,7 +7,7 @@ from replace_etcd.etcd import removal
 from replace_etcd.models.orders import Order
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from tests.activities.conftest import Bench
+from tests.support.activity_bench import Bench
 from tests.support.stored_record import read, write
 
 

@@ -17,10 +17,10 @@ from aiohttp.test_utils import RawTestServer
 from lab.control_plane import ControlPlane
 from replace_etcd.errors import OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.admin_cluster import ConfigException, connect
-from tests.lab.conftest import KINDS
-from tests.lab.kubectl import Kubectl
-from tests.lab.world import World
 from tests.support.exec_node import node
+from tests.support.lab.control_plane import KINDS
+from tests.support.lab.kubectl import Kubectl
+from tests.support.lab.world import World
 from tests.support.socks_server import SocksServer
 
 __all__ = ["node"]

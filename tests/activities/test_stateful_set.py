@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.pod_template import template_digest
 from replace_etcd.kubernetes.stateful_set import flag_in_pod, flag_of, must_be_edited
 from replace_etcd.models.orders import Order
 from replace_etcd.models.phase import Phase
-from tests.activities.conftest import SETTINGS, Bench, without_services
-from tests.lab.world import World
+from tests.support.activity_bench import SETTINGS, Bench, without_services
+from tests.support.lab.world import World
 
 NEW, EXISTING = "--initial-cluster-state=new", "--initial-cluster-state=existing"
 

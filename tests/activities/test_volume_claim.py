@@ -9,8 +9,8 @@ from replace_etcd.kubernetes.storage import KEPT_FOR
 from replace_etcd.models.orders import Left, Order
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member, Pins
-from tests.activities.conftest import Bench
-from tests.lab.world import World
+from tests.support.activity_bench import Bench
+from tests.support.lab.world import World
 
 POLICY = "/spec/persistentVolumeReclaimPolicy"
 

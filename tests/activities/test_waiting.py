@@ -12,8 +12,8 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.models.orders import NewMemberOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from tests.activities.conftest import Bench
-from tests.unit.scripted_etcd import status_of
+from tests.support.activity_bench import Bench
+from tests.support.scripted_etcd import status_of
 
 
 async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_never_ready(

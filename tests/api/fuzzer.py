@@ -20,7 +20,7 @@ from schemathesis.specs.openapi.checks import (
     status_code_conformance,
 )
 
-from tests.api.conftest import Api
+from tests.support.api import Api
 
 FULL = "REPLACE_ETCD_TEST_FULL" in os.environ
 SECONDS = 90.0 if FULL else 4.0

@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from lab.temporal_server import TemporalServer
-from tests.api.conftest import Api, Apis
+from tests.support.api import Api, Apis
 from tests.support.api_process import serving
 
 STARTS = "/v1/replacements"

@@ -12,8 +12,8 @@ import pytest
 from temporalio.client import Client
 
 from replace_etcd.api import alertmanager
-from tests.api.conftest import Api, Apis, standing, working
-from tests.workflows.script import Script
+from tests.support.api import Api, Apis, standing, working
+from tests.support.script import Script
 
 ALERTS = "/v1/webhooks/alertmanager"
 

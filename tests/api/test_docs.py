@@ -7,7 +7,7 @@ from pathlib import Path
 
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import Role
-from tests.api.conftest import Api
+from tests.support.api import Api
 
 ROOT = Path(__file__).parents[2]
 GUIDE = (ROOT / "docs" / "api.md").read_text()

@@ -16,11 +16,11 @@ from lab.pki import AdminPki
 from replace_etcd.kubernetes.admin_cluster import connect
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.api.conftest import Apis
-from tests.cli import conftest as cli
-from tests.lab.conftest import run_control_plane
+from tests.support import terminal as cli
+from tests.support.api import Apis
 from tests.support.etcd_fleet import create_etcd, create_node
-from tests.workflows.script import Script
+from tests.support.lab.control_plane import run_control_plane
+from tests.support.script import Script
 from workflows.survey import SurveyEtcd
 
 terminal = cli.terminal

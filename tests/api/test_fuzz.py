@@ -10,8 +10,8 @@ import asyncio
 import pytest
 from temporalio.client import Client
 
-from tests.api.conftest import Api, working
-from tests.workflows.script import Script
+from tests.support.api import Api, working
+from tests.support.script import Script
 
 
 @pytest.mark.needs("minutes")

@@ -10,8 +10,8 @@ import pytest
 
 from replace_etcd.api import lookup, tokens
 from replace_etcd.api.rate_limits import MOST_KEYS, RateLimits
-from tests.api.conftest import Api, Apis
 from tests.support.addresses import refused_address
+from tests.support.api import Api, Apis
 
 ONE = "/v1/replacements/user-cluster-1"
 

@@ -20,12 +20,12 @@ from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.api.conftest import Api, Apis, standing, working
-from tests.audit import postgres
-from tests.audit.conftest import Run
+from tests.support import postgres
 from tests.support.addresses import refused_address
+from tests.support.api import Api, Apis, standing, working
+from tests.support.audit_store import Run
 from tests.support.needs import some_of
-from tests.workflows.script import PLAN, REFUSING, Script
+from tests.support.script import PLAN, REFUSING, Script
 
 
 async def test_a_start_is_accepted_and_followed_to_its_end(

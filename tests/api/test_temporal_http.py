@@ -12,8 +12,8 @@ import pytest
 from temporalio.client import Client
 
 from lab.temporal_server import TemporalServer
-from tests.api.conftest import eventually, working
-from tests.workflows.script import Script
+from tests.support.api import eventually, working
+from tests.support.script import Script
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "start.md").read_text()
 

@@ -15,8 +15,8 @@ import pytest
 from temporalio.client import Client
 
 from replace_etcd.api.settings import AlertAction
-from tests.api.conftest import Api, Apis, standing, working
-from tests.workflows.script import Script
+from tests.support.api import Api, Apis, standing, working
+from tests.support.script import Script
 
 HERE = Path(__file__).parent
 ALERTS = "/v1/webhooks/alertmanager"

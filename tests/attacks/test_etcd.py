@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.stateful_set import ON_DELETE
 from replace_etcd.models.orders import UtilityPodOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from tests.attacks.conftest import (
+from tests.support.attack import (
     FAILED,
     POLL,
     SURVIVORS,
@@ -32,7 +32,9 @@ from tests.attacks.conftest import (
     newer_etcd,
     until,
 )
-from tests.attacks.meddling import (
+from tests.support.faults.proxy import Held, Passage, Rule, answers, on
+from tests.support.janitor import restore
+from tests.support.meddling import (
     ANOTHER,
     NODE_OF_FAILED,
     annotate,
@@ -41,9 +43,7 @@ from tests.attacks.meddling import (
     pod_uids,
     record_of,
 )
-from tests.e2e.conftest import NAMESPACE, WITHIN, as_before, nothing_lost, replaced
-from tests.robustness.proxy import Held, Passage, Rule, answers, on
-from tests.support.janitor import restore
+from tests.support.scene import NAMESPACE, WITHIN, as_before, nothing_lost, replaced
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
 

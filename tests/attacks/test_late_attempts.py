@@ -15,9 +15,9 @@ from replace_etcd.errors import Invalid, LockLost, RemovalDidNotStart
 from replace_etcd.kubernetes.pod_template import is_ready
 from replace_etcd.models.orders import Order, UtilityPodOrder
 from replace_etcd.models.result import Outcome
-from tests.attacks.conftest import FAILED, UTILITY, Attack, Late, attack, beside_the_member, until
-from tests.e2e.conftest import NAMESPACE, as_before, nothing_lost, replaced
-from tests.robustness.proxy import Held, Rule, answers, on
+from tests.support.attack import FAILED, UTILITY, Attack, Late, attack, beside_the_member, until
+from tests.support.faults.proxy import Held, Rule, answers, on
+from tests.support.scene import NAMESPACE, as_before, nothing_lost, replaced
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 

@@ -8,7 +8,7 @@ from replace_etcd.cluster import NODE, PDB, POD
 from replace_etcd.kubernetes.cordon import EXCLUSIVE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from tests.attacks.meddling import (
+from tests.support.meddling import (
     NODE_OF_FAILED,
     Handle,
     annotate,
@@ -24,8 +24,8 @@ from tests.attacks.meddling import (
     replaced_though_survivors_restarted,
     stateful_set,
 )
-from tests.e2e.conftest import NAMESPACE, Scene, nothing_lost, replaced, scene_of
-from tests.lab.nodes.waiting import until
+from tests.support.scene import NAMESPACE, Scene, nothing_lost, replaced, scene_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
 

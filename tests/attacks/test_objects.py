@@ -12,7 +12,7 @@ from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, PDB
 from replace_etcd.cluster import NAMESPACE as NAMESPACES
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from tests.attacks.meddling import (
+from tests.support.meddling import (
     NODE_OF_FAILED,
     RECORD,
     asked,
@@ -25,7 +25,7 @@ from tests.attacks.meddling import (
     nothing_left,
     stateful_set,
 )
-from tests.e2e.conftest import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
+from tests.support.scene import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
 

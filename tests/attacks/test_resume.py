@@ -10,7 +10,7 @@ import pytest
 from replace_etcd.cluster import NODE, PDB, POD
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from tests.attacks.meddling import (
+from tests.support.meddling import (
     ANOTHER,
     NODE_OF_FAILED,
     ROLLING,
@@ -25,8 +25,8 @@ from tests.attacks.meddling import (
     record_of,
     stateful_set,
 )
-from tests.e2e.conftest import NAMESPACE, REAL, Scene, replaced, scene_of
-from tests.lab.nodes.waiting import until
+from tests.support.scene import NAMESPACE, REAL, Scene, replaced, scene_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 SOON = {"rejoin": "PT5S"}

@@ -14,7 +14,7 @@ from lab.options import LabOptions
 from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.attacks.meddling import (
+from tests.support.meddling import (
     ROLLING,
     asked,
     edit,
@@ -31,7 +31,7 @@ from tests.attacks.meddling import (
     stateful_set,
     upgrade,
 )
-from tests.e2e.conftest import NAMESPACE, REAL, Scene, as_before, nothing_lost, replaced, scene_of
+from tests.support.scene import NAMESPACE, REAL, Scene, as_before, nothing_lost, replaced, scene_of
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 

@@ -15,10 +15,10 @@ from lab.options import LabOptions
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import ReplacementResult
-from tests.e2e.conftest import NAMESPACE, REAL, Scene, replaced, scene_of
-from tests.lab.nodes.kubectl import Kubectl
-from tests.lab.nodes.runbook import ByHand
-from tests.lab.nodes.waiting import until
+from tests.support.lab.by_hand import Kubectl
+from tests.support.lab.runbook import ByHand
+from tests.support.scene import NAMESPACE, REAL, Scene, replaced, scene_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "kubectl")]
 

@@ -6,7 +6,7 @@ import pytest
 
 from replace_etcd.cluster import PDB, POD
 from replace_etcd.models.result import Outcome
-from tests.attacks.conftest import (
+from tests.support.attack import (
     FAILED,
     SETTINGS,
     SURVIVORS,
@@ -17,8 +17,8 @@ from tests.attacks.conftest import (
     attack,
     until,
 )
-from tests.e2e.conftest import NAMESPACE, replaced
-from tests.robustness.proxy import Held, Rule, on
+from tests.support.faults.proxy import Held, Rule, on
+from tests.support.scene import NAMESPACE, replaced
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 

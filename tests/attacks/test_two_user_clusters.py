@@ -9,10 +9,10 @@ import pytest
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.attacks.conftest import FAILED, UTILITY, Attack, Handle, arrived, attack, until
-from tests.e2e.conftest import NAMESPACE, replaced
-from tests.robustness.proxy import Held, Rule, on
 from tests.support.another_user_cluster import AnotherUserCluster
+from tests.support.attack import FAILED, UTILITY, Attack, Handle, arrived, attack, until
+from tests.support.faults.proxy import Held, Rule, on
+from tests.support.scene import NAMESPACE, replaced
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 

@@ -19,8 +19,8 @@ from replace_etcd.models.orders import AuditOrder
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.runs import UntoldEnd
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import IDENTITY, SETTINGS, ScriptedRuns
-from tests.audit.conftest import Run
+from tests.support.activity_bench import IDENTITY, SETTINGS, ScriptedRuns
+from tests.support.audit_store import Run
 
 TERMINATED = UntoldEnd(Outcome.INTERRUPTED, "ended from outside")
 

@@ -11,7 +11,7 @@ import yaml
 from sqlalchemy.exc import OperationalError
 
 from replace_etcd.audit.schema import engine_of
-from tests.audit import postgres
+from tests.support import postgres
 
 ROOT = Path(__file__).parents[2]
 SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]

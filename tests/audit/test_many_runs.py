@@ -8,7 +8,7 @@ from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import Filters
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
-from tests.audit.conftest import BEGAN, Run
+from tests.support.audit_store import BEGAN, Run
 
 MANY = 2000
 COPIES = """

@@ -16,7 +16,7 @@ from replace_etcd.audit.views import Page, Story, story_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Outcome
-from tests.audit.conftest import Run
+from tests.support.audit_store import Run
 
 HISTORIES = Path(__file__).parent / "histories"
 EVIL = "<script>alert(1)</script>"

@@ -18,7 +18,7 @@ from replace_etcd.audit.year import sum_up, year_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.orders import AuditOrder
 from replace_etcd.models.result import Outcome
-from tests.audit.conftest import Run
+from tests.support.audit_store import Run
 
 
 def test_a_person_is_found_by_what_they_requested_or_answered(store: AuditStore) -> None:

@@ -17,9 +17,9 @@ from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor, Ke
 from replace_etcd.audit.views import Filters
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
-from tests.audit import postgres
-from tests.audit.conftest import BEGAN, Run
+from tests.support import postgres
 from tests.support.addresses import refused_address
+from tests.support.audit_store import BEGAN, Run
 from tests.support.needs import some_of
 
 

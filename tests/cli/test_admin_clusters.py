@@ -15,11 +15,11 @@ from temporalio.client import Client
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.restoring import WORKFLOW_TYPE, Restored, RestoreResult
-from tests.cli.conftest import Terminal, working
-from tests.compatibility.system import WITHIN, System, running_system
-from tests.robustness import user_cluster as user_cluster_model
+from tests.support.faults import user_cluster as user_cluster_model
 from tests.support.holds import asked, waiting
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.system import WITHIN, System, running_system
+from tests.support.terminal import Terminal, working
 
 LOST = "user-cluster-1"
 

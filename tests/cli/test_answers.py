@@ -17,8 +17,8 @@ from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.request import ReplacementRequest, SignedReason
 from replace_etcd.temporal import replacements
-from tests.cli.conftest import Terminal, working
-from tests.workflows.script import PINS, PLAN, Script
+from tests.support.script import PINS, PLAN, Script
+from tests.support.terminal import Terminal, working
 
 NODE_DOWN = PLAN.model_copy(
     update={"pins": PINS.model_copy(update={"node_ready": False, "volume_can_move": True})}

@@ -16,7 +16,7 @@ from replace_etcd.cli import app
 from replace_etcd.cli.options import OutcomeName
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
-from tests.audit.conftest import Run
+from tests.support.audit_store import Run
 
 HISTORY = Path(__file__).parents[1] / "audit" / "histories" / "replaced_after_approval.json"
 Audit = Callable[..., Result]

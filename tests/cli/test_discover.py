@@ -15,10 +15,10 @@ from replace_etcd.cluster import NAMESPACE, STATEFUL_SET
 from replace_etcd.kubernetes.admin_cluster import connect
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.cli.conftest import Terminal
-from tests.lab.conftest import run_control_plane
 from tests.support import stateful_sets
-from tests.workflows.script import Script
+from tests.support.lab.control_plane import run_control_plane
+from tests.support.script import Script
+from tests.support.terminal import Terminal
 from workflows.discover import DiscoverEtcd
 
 

@@ -7,8 +7,8 @@ from temporalio.client import Client
 from replace_etcd.cli.commands import doctor
 from replace_etcd.models.diagnosis import Diagnosed
 from replace_etcd.models.plan import Check, Verdict
-from tests.cli.conftest import Terminal, an_older_worker, working
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.terminal import Terminal, an_older_worker, working
 
 
 def verdicts(checks: list[dict[str, str]]) -> dict[str, str]:

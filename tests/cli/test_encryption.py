@@ -6,8 +6,8 @@ import pytest
 
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption_keys import SETTING
-from tests.cli.conftest import until_it_said_something, working
 from tests.support.encryption import encrypting, line
+from tests.support.terminal import until_it_said_something, working
 
 
 @pytest.mark.needs("minutes")

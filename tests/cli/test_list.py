@@ -15,9 +15,9 @@ from replace_etcd.cli.commands.list import Filters, query_of
 from replace_etcd.cli.exits import CliError
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.cli.conftest import Terminal, working
 from tests.support.addresses import refused_address
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.terminal import Terminal, working
 
 QUOTE = "O'Brien"
 

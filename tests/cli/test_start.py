@@ -11,8 +11,8 @@ from temporalio.client import Client, WorkflowExecutionStatus, WorkflowHandle
 
 from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, DrainedPod
-from tests.cli.conftest import Answer, Terminal, an_older_worker, working
-from tests.workflows.script import PLAN, REFUSING, Script
+from tests.support.script import PLAN, REFUSING, Script
+from tests.support.terminal import Answer, Terminal, an_older_worker, working
 
 
 class Caller:

@@ -13,10 +13,10 @@ from typer.testing import CliRunner
 
 from replace_etcd.cli import app
 from replace_etcd.models.orders import Preflighted
-from tests.cli.conftest import WITHIN, Terminal
 from tests.support.holds import waiting
+from tests.support.script import PINS, PLAN, Script
+from tests.support.terminal import WITHIN, Terminal
 from tests.support.whole_node import has_failed, replacing
-from tests.workflows.script import PINS, PLAN, Script
 
 
 @pytest.fixture

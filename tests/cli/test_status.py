@@ -13,8 +13,8 @@ from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import Check, DrainedPod, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.cli.conftest import Terminal, until_it_said_something, working
-from tests.workflows.script import PLAN, Script
+from tests.support.script import PLAN, Script
+from tests.support.terminal import Terminal, until_it_said_something, working
 
 NOBODY = "nobody-polls-this"
 

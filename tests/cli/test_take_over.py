@@ -7,9 +7,9 @@ from temporalio.client import Client
 
 from replace_etcd.cli.commands.take_over import REFUSALS
 from replace_etcd.models.restoring import Verdict
-from tests.cli.conftest import Terminal, working
 from tests.support.interrupted import TAKE, found, records
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.terminal import Terminal, working
 
 REASON = ("--reason", "its Temporal burnt down", "--requested-by", "ann")
 

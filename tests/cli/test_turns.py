@@ -12,8 +12,8 @@ from temporalio.client import Client
 from replace_etcd.models.diagnosis import WORKFLOW_TYPE, Diagnosed
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.cli.conftest import Terminal, until_it_said_something, working
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.terminal import Terminal, until_it_said_something, working
 
 WITHIN = 300.0
 POLL = 0.05

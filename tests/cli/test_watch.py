@@ -18,9 +18,9 @@ from replace_etcd.cli.exits import CliError
 from replace_etcd.models.orders import Done
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.cli.conftest import Terminal, working
 from tests.support.guarded_temporal import DEADLINE_EXCEEDED, guarded
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.terminal import Terminal, working
 
 
 async def test_whoever_comes_later_sees_every_step_and_how_far_it_is(

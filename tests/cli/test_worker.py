@@ -19,9 +19,9 @@ from lab.pki import AdminPki
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.temporal.search_attributes import ALL
 from replace_etcd.temporal.service import register_search_attributes
-from tests.lab.conftest import control_plane, pki
 from tests.support.command_server import WORKER, program
 from tests.support.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
+from tests.support.lab.control_plane import control_plane, pki
 from tests.support.servers import ANOTHER_NAMESPACE
 
 __all__ = ["control_plane", "pki"]

@@ -13,9 +13,9 @@ import tempfile
 from importlib.metadata import version
 from pathlib import Path
 
-from tests.compatibility.system import read_state, running_system, until
-from tests.robustness import user_cluster
-from tests.robustness.proxy import Rule, reset
+from tests.support.faults import user_cluster
+from tests.support.faults.proxy import Rule, reset
+from tests.support.system import read_state, running_system, until
 
 FOLDER = Path(__file__).parent / "state"
 INTERRUPTIONS = {

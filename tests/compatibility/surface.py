@@ -21,7 +21,7 @@ from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 
 import replace_etcd
-from tests.compatibility.system import running_system, until
+from tests.support.system import running_system, until
 
 FOLDER = Path(__file__).parent / "surface"
 NOT_KEPT = {"description", "title", "summary", "examples", "example", "operationId", "tags", "info"}

@@ -13,9 +13,9 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 from replace_etcd.models.record import RECORD, Record
 from tests.compatibility.keep_state import FOLDER, answers_of
 from tests.compatibility.names import changes
-from tests.compatibility.system import WITHIN, running_system
-from tests.robustness import user_cluster
 from tests.support.command_server import WORKER, program
+from tests.support.faults import user_cluster
+from tests.support.system import WITHIN, running_system
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 TAKE_OVER = {"take_over": "its Temporal is gone"}

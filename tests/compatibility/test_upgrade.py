@@ -23,10 +23,10 @@ from replace_etcd.audit.history_import import events_of
 from replace_etcd.audit.schema import engine_of
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.models.result import ReplacementResult
-from tests.audit import postgres
-from tests.e2e.conftest import NAMESPACE, Scene, replaced
-from tests.lab.nodes.waiting import until
+from tests.support import postgres
 from tests.support.api_process import url_of
+from tests.support.scene import NAMESPACE, Scene, replaced
+from tests.support.waiting import until
 
 RELEASE = "dfd2e8e"
 REPOSITORY = Path(__file__).parents[2]

@@ -16,9 +16,9 @@ from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
 from replace_etcd.models.result import Outcome
-from tests.robustness.explorer.observations import Observations, View, Watcher, ended_orders, look, sightings
-from tests.robustness.explorer.verdict import Excuses, verdict
-from tests.robustness.judge import Look, Story
+from tests.support.faults.judge import Look, Story
+from tests.support.faults.observations import Observations, View, Watcher, ended_orders, look, sightings
+from tests.support.faults.verdict import Excuses, verdict
 
 FAILED = "kube-etcd-1"
 WITHOUT_THE_SERVER = 5.0

@@ -18,13 +18,13 @@ from lab.client import LabClient
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
 from replace_etcd.kubernetes.nodes import node_is_ready
-from tests.attacks.conftest import attack, newer_etcd
-from tests.attacks.meddling import Handle, into_the_drain, let_it_drain, nothing_left
-from tests.e2e.conftest import REAL, WITHIN, Scene, replaced, scene_of
 from tests.e2e.judged import judged
-from tests.lab.nodes.waiting import until
-from tests.robustness.proxy import Rule, drop_in_the_middle, on
+from tests.support.attack import attack, newer_etcd
 from tests.support.busy_api_server import too_busy_for
+from tests.support.faults.proxy import Rule, drop_in_the_middle, on
+from tests.support.meddling import Handle, into_the_drain, let_it_drain, nothing_left
+from tests.support.scene import REAL, WITHIN, Scene, replaced, scene_of
+from tests.support.waiting import until
 from tests.support.worker_account import ACCOUNT, USER, identity, scene
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs("namespaces")]

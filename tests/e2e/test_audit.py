@@ -14,8 +14,8 @@ from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import ReplacementView, Story
 from replace_etcd.cluster import EVENT, PDB
 from replace_etcd.models.result import Outcome
-from tests.e2e.conftest import NAMESPACE, WITHIN, replaced, scene_of
 from tests.support.afterwards import BLOCKING
+from tests.support.scene import NAMESPACE, WITHIN, replaced, scene_of
 
 pytestmark = [pytest.mark.needs("namespaces")]
 

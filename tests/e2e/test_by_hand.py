@@ -31,8 +31,8 @@ from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.e2e.conftest import NAMESPACE, REAL, WITHIN, Scene, as_before, nothing_lost, scene_of, worker_of
 from tests.support.afterwards import nothing_left_behind
+from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, as_before, nothing_lost, scene_of, worker_of
 from worker import working
 
 pytestmark = pytest.mark.needs("kubectl")

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import REAL
 from tests.support.demo_report import LAST_STEP, holds
+from tests.support.scene import REAL
 
 WITHIN = 480.0
 

@@ -10,10 +10,10 @@ from lab.fixture.names import SECRET
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.errors import NotStarted
-from tests.e2e.conftest import NAMESPACE, REAL, scene_of
-from tests.e2e.looking import looking
 from tests.support.admission import deny
 from tests.support.other_objects import refused, said_of
+from tests.support.preflight_in_lab import looking
+from tests.support.scene import NAMESPACE, REAL, scene_of
 
 pytestmark = [pytest.mark.needs("minutes", "namespaces")]
 FILES = "/etcd.local.config/certificates"

@@ -15,11 +15,11 @@ from replace_etcd.kubernetes.etcdctl_access import documented_access
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
-from tests.e2e.conftest import NAMESPACE, REAL, as_before, replaced, scene_of
-from tests.e2e.looking import looking
-from tests.lab.kubectl import Kubectl
 from tests.support.admission import admit_again, deny
+from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import pod_on, refused, said_of
+from tests.support.preflight_in_lab import looking
+from tests.support.scene import NAMESPACE, REAL, as_before, replaced, scene_of
 from tests.support.way_out import commands_in
 
 pytestmark = [pytest.mark.needs("minutes", "namespaces")]

@@ -13,8 +13,8 @@ from lab.fixture import facts_of
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.models.result import ReplacementResult
-from tests.e2e.conftest import NAMESPACE, REAL, Scene, nothing_lost, scene_of
-from tests.lab.nodes.waiting import until
+from tests.support.scene import NAMESPACE, REAL, Scene, nothing_lost, scene_of
+from tests.support.waiting import until
 
 IN_CI = {
     ("kamaji", "simulated"),

@@ -17,7 +17,10 @@ from replace_etcd.cluster import CONFIG_MAP, NODE, PDB
 from replace_etcd.models.record import Record
 from replace_etcd.models.restoring import Restored, RestoreResult, Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.e2e.conftest import (
+from tests.support.afterwards import BLOCKING, nothing_left_behind
+from tests.support.janitor import CHILD, TYPE, restore
+from tests.support.resets import FIRST_TASK, reset_to
+from tests.support.scene import (
     NAMESPACE,
     WITHIN,
     Scene,
@@ -27,9 +30,6 @@ from tests.e2e.conftest import (
     scene_of,
     worker_of,
 )
-from tests.support.afterwards import BLOCKING, nothing_left_behind
-from tests.support.janitor import CHILD, TYPE, restore
-from tests.support.resets import FIRST_TASK, reset_to
 
 EVERY_SECOND = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "1"}
 NO_SCHEDULE = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}

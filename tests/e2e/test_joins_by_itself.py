@@ -12,9 +12,9 @@ from lab.options import LabOptions
 from replace_etcd.cluster import POD
 from replace_etcd.etcd.etcdctl import LOG_IN
 from replace_etcd.models.result import Outcome
-from tests.e2e.conftest import NAMESPACE, as_before, nothing_lost, replaced, scene_of
-from tests.lab.nodes.waiting import until
-from tests.lab.remote_exec import execute
+from tests.support.lab.remote_exec import execute
+from tests.support.scene import NAMESPACE, as_before, nothing_lost, replaced, scene_of
+from tests.support.waiting import until
 
 
 @pytest.mark.needs("time")

@@ -8,7 +8,7 @@ from lab.client import LabClient
 from lab.options import LabOptions
 from lab.runner import running_lab
 from tests.e2e.judged import judged
-from tests.lab.nodes.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 

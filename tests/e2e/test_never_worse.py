@@ -13,9 +13,9 @@ from lab.options import LabOptions
 from replace_etcd.cluster import CONFIG_MAP, PDB
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.e2e.conftest import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
 from tests.support.afterwards import BLOCKING, nothing_left_behind
 from tests.support.resets import reset_to, tasks_that_scheduled
+from tests.support.scene import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
 
 BACK_UP = "back_up_pod_disruption_budget"
 

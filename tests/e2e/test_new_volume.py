@@ -16,11 +16,11 @@ from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.kubernetes.storage import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.preflight.rights import Right, new_volume_rights
-from tests.e2e.conftest import NAMESPACE, REAL, WITHIN, Scene, as_before, nothing_lost
-from tests.e2e.conftest import scene_of as whole_scene
 from tests.support.deleted_node import delete_node
 from tests.support.holds import asked
 from tests.support.janitor import restore
+from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, as_before, nothing_lost
+from tests.support.scene import scene_of as whole_scene
 from tests.support.worker_account import identity
 from tests.support.worker_account import scene as scene_of
 

@@ -10,11 +10,11 @@ from lab.observe import is_ready
 from lab.options import LabOptions
 from replace_etcd.models.plan import Verdict
 from replace_etcd.temporal.replacements import attempt
-from tests.e2e.conftest import NAMESPACE, REAL, WITHIN, nothing_lost, replaced, scene_of
-from tests.e2e.looking import Looking, looking
-from tests.lab.kubectl import Kubectl
-from tests.lab.nodes.waiting import until
+from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import named, refused, said_of
+from tests.support.preflight_in_lab import Looking, looking
+from tests.support.scene import NAMESPACE, REAL, WITHIN, nothing_lost, replaced, scene_of
+from tests.support.waiting import until
 from tests.support.way_out import carry_out, commands_in
 
 STRATEGIC = "application/strategic-merge-patch+json"

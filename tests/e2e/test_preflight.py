@@ -8,7 +8,7 @@ from lab.options import LabOptions
 from replace_etcd.cluster import NODE, PDB, POD, STATEFUL_SET
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.e2e.conftest import NAMESPACE, Scene, scene_of
+from tests.support.scene import NAMESPACE, Scene, scene_of
 
 
 async def versions(scene: Scene) -> dict[str, str]:

@@ -28,11 +28,11 @@ from replace_etcd.preflight.rights import (
     template_rights,
 )
 from replace_etcd.settings import Settings
-from tests.attacks.meddling import annotate, into_the_drain, let_it_drain, nothing_left
-from tests.e2e.conftest import NAMESPACE, REAL, WITHIN, Scene, replaced
-from tests.lab.kubectl import Kubectl
-from tests.lab.nodes.waiting import until
+from tests.support.lab.kubectl import Kubectl
+from tests.support.meddling import annotate, into_the_drain, let_it_drain, nothing_left
 from tests.support.rbac import rights_of, roles, without
+from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, replaced
+from tests.support.waiting import until
 from tests.support.worker_account import Identity, Json, identity, scene
 
 pytestmark = [pytest.mark.needs("namespaces", "kubectl")]

@@ -14,9 +14,9 @@ from lab.options import LabOptions
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from tests.e2e.conftest import NAMESPACE, REAL
-from tests.e2e.looking import Looking, looking
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
+from tests.support.preflight_in_lab import Looking, looking
+from tests.support.scene import NAMESPACE, REAL
 
 WARN, OK = Verdict.WARN, Verdict.OK
 READY = {"type": "Ready", "status": "True"}

@@ -10,9 +10,9 @@ import pytest
 
 from lab.binaries import etcd_assets
 from lab.options import LabOptions
-from tests.e2e.conftest import replaced, scene_of
-from tests.e2e.variants import Variant, parameters
-from tests.lab.nodes.waiting import WITHOUT_A_QUORUM
+from tests.support.scene import replaced, scene_of
+from tests.support.variants import Variant, parameters
+from tests.support.waiting import WITHOUT_A_QUORUM
 
 
 @pytest.mark.parametrize("variant", parameters())

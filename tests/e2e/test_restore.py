@@ -13,7 +13,7 @@ from replace_etcd.etcd.etcdctl import etcdctl as command
 from replace_etcd.kubernetes.etcdctl_access import documented_access
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
-from tests.attacks.meddling import (
+from tests.support.meddling import (
     a_learner_serves,
     asked,
     etcd_35,
@@ -21,9 +21,9 @@ from tests.attacks.meddling import (
     let_it_start,
     nothing_left,
 )
-from tests.e2e.conftest import NAMESPACE, REAL, WITHIN, Scene, scene_of
-from tests.lab.nodes.waiting import until
 from tests.support.restore_script import IMAGE, SCRIPT, saved_from, typed
+from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, scene_of
+from tests.support.waiting import until
 
 SETTINGS = Settings()
 LAST = "kube-etcd-2"

@@ -21,9 +21,9 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.admin_cluster import connect
-from tests.e2e.conftest import NAMESPACE
-from tests.lab.kubectl import Kubectl, KubectlError
+from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.restore_script import IMAGE, SCRIPT, saved_from, typed
+from tests.support.scene import NAMESPACE
 
 CERTIFICATES = "/certificates"
 FLAGS = (

@@ -26,12 +26,12 @@ from replace_etcd.audit.schema import engine_of, metadata
 from replace_etcd.temporal.encrypted_history import decrypt
 from replace_etcd.temporal.encryption_keys import SETTING
 from replace_etcd.temporal.replacements import handle
-from tests.audit import postgres
-from tests.e2e.conftest import NAMESPACE, Scene, replaced, worker_of
+from tests.support import postgres
 from tests.support.afterwards import BLOCKING
 from tests.support.api_process import url_of
 from tests.support.encryption import encrypting, line
 from tests.support.guarded_temporal import certificates, guarded
+from tests.support.scene import NAMESPACE, Scene, replaced, worker_of
 
 REASON = "a disk that ann broke"
 REQUEST = {"user_cluster": NAMESPACE, "reason": REASON}

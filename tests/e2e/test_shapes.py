@@ -17,10 +17,10 @@ from lab.fixture.shapes import SHAPES
 from lab.kube_client import ApiError, KubeClient
 from lab.options import LabOptions
 from replace_etcd.models.plan import Plan
-from tests.e2e.conftest import NAMESPACE, REAL, replaced, scene_of
-from tests.e2e.looking import Looking, looking
-from tests.e2e.variants import IN_COMMAND
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
+from tests.support.preflight_in_lab import Looking, looking
+from tests.support.scene import NAMESPACE, REAL, replaced, scene_of
+from tests.support.variants import IN_COMMAND
 
 MARK = "replace-etcd/"
 ETCD_PODS = {"matchLabels": {"app": "kube-etcd"}}

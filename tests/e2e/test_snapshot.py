@@ -38,9 +38,9 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
-from tests.activities.conftest import IDENTITY, Bench
-from tests.e2e.conftest import NAMESPACE, REAL, as_asked, replaced, scene_of
-from tests.workflows.script import PINS
+from tests.support.activity_bench import IDENTITY, Bench
+from tests.support.scene import NAMESPACE, REAL, as_asked, replaced, scene_of
+from tests.support.script import PINS
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.needs("namespaces")]
 FAILED, NODE, POD = "kube-etcd-1", "node-2", "etcd-utility-1"

@@ -14,10 +14,10 @@ from replace_etcd.cluster import POD
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.survey import WORKFLOW_TYPE, Survey
 from replace_etcd.temporal import replacements
-from tests.e2e.conftest import NAMESPACE, WITHIN, Scene, as_before, replaced, scene_of
 from tests.support.another_user_cluster import AnotherUserCluster
 from tests.support.deleted_node import delete_node, delete_pods
 from tests.support.holds import waiting
+from tests.support.scene import NAMESPACE, WITHIN, Scene, as_before, replaced, scene_of
 
 NODE = "node-2"
 ON_THE_NETWORK = LabOptions(shapes=("network-disks", "soft-anti-affinity"))

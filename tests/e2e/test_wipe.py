@@ -21,9 +21,9 @@ from replace_etcd.kubernetes.utility_pod import CONTAINER
 from replace_etcd.models.orders import Order, UtilityPodOrder
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.activities.conftest import Bench
-from tests.e2e.conftest import NAMESPACE, as_asked
-from tests.workflows.script import PINS
+from tests.support.activity_bench import Bench
+from tests.support.scene import NAMESPACE, as_asked
+from tests.support.script import PINS
 
 LAB_PINS = PINS.model_copy(update={"certificates_secret": "kube-etcd-certs-7b9c5d"})
 TOOLS_WITHOUT_FLOCK = "for t in sh mv rm find stat mkdir; do ln -sf $(command -v $t) /tmp/$t; done"

@@ -12,7 +12,7 @@ from lab.control_plane import ControlPlane
 from lab.kube_client import ApiError, KubeClient
 from lab.kubeconfig import Access, read_kubeconfig
 from lab.pki import AdminPki
-from tests.lab.world import World
+from tests.support.lab.world import World
 
 Json = dict[str, Any]
 EVERYWHERE = "every.namespace"

@@ -11,8 +11,8 @@ import pytest
 
 from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
-from tests.lab.conftest import KINDS, make_control_plane
-from tests.lab.world import World
+from tests.support.lab.control_plane import KINDS, make_control_plane
+from tests.support.lab.world import World
 
 Json = dict[str, Any]
 

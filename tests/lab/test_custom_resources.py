@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from lab.kube_client import ApiError, KubeClient
-from tests.lab.world import PATIENCE, World
+from tests.support.lab.world import PATIENCE, World
 
 Json = dict[str, Any]
 GROUP = "onprem.example.com"

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from lab.kube_client import KubeClient
-from tests.lab.kubelet import Kubelet
-from tests.lab.world import World, is_going, uid_of
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.world import World, is_going, uid_of
 
 Json = dict[str, Any]
 OTHER = "11111111-2222-3333-4444-555555555555"

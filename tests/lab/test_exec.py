@@ -9,8 +9,8 @@ import aiohttp
 import pytest
 
 from lab.kube_client import KubeClient
-from tests.lab.world import World
 from tests.support.exec_node import node, point_to
+from tests.support.lab.world import World
 
 Json = dict[str, Any]
 __all__ = ["node"]

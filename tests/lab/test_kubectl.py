@@ -13,11 +13,11 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.lab.kubectl import Kubectl, KubectlError
-from tests.lab.kubelet import Kubelet
-from tests.lab.node_agent import NodeAgent
-from tests.lab.world import World, flag_of, is_going, is_ready, uid_of
 from tests.support.exec_node import point_to
+from tests.support.lab.kubectl import Kubectl, KubectlError
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.node_agent import NodeAgent
+from tests.support.lab.world import World, flag_of, is_going, is_ready, uid_of
 
 pytestmark = pytest.mark.needs("kubectl")
 Json = dict[str, Any]

@@ -16,9 +16,9 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.lab.conftest import KINDS, run_control_plane
-from tests.lab.kubelet import Kubelet
-from tests.lab.world import World, is_going, is_ready
+from tests.support.lab.control_plane import KINDS, run_control_plane
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.world import World, is_going, is_ready
 
 Json = dict[str, Any]
 GRACE = 4

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from lab.kube_client import KubeClient
-from tests.lab.world import World, stateful_set
+from tests.support.lab.world import World, stateful_set
 
 CONFIG = {"metadata": {"name": "c"}, "data": {"a": "1"}}
 

@@ -11,10 +11,10 @@ from kubernetes import aio
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.lab.kubelet import Kubelet
-from tests.lab.node_agent import NodeAgent
-from tests.lab.world import World
 from tests.support.exec_node import point_to
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.node_agent import NodeAgent
+from tests.support.lab.world import World
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from lab.kube_client import APPLY_PATCH, STRATEGIC_MERGE_PATCH, KubeClient
-from tests.lab.world import World
+from tests.support.lab.world import World
 
 Json = dict[str, Any]
 

@@ -12,9 +12,9 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.lab.conftest import KINDS, make_control_plane
-from tests.lab.kubelet import Kubelet
-from tests.lab.world import World, uid_of
+from tests.support.lab.control_plane import KINDS, make_control_plane
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.world import World, uid_of
 
 pytestmark = pytest.mark.needs("minutes")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from lab.kube_client import KubeClient
-from tests.lab.kubelet import Kubelet
-from tests.lab.world import World, is_going
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.world import World, is_going
 
 Json = dict[str, Any]
 

@@ -17,9 +17,9 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import ApiError, KubeClient
 from lab.pki import AdminPki
-from tests.lab.conftest import run_control_plane
-from tests.lab.kubelet import Kubelet
-from tests.lab.world import World, flag_of, is_going, is_ready, uid_of
+from tests.support.lab.control_plane import run_control_plane
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.world import World, flag_of, is_going, is_ready, uid_of
 
 pytestmark = [pytest.mark.needs("kubernetes")]
 Json = dict[str, Any]

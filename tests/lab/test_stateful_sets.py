@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from lab.kube_client import KubeClient
-from tests.lab.kubelet import Kubelet
-from tests.lab.world import World, is_ready, revision_of, uid_of
+from tests.support.lab.kubelet import Kubelet
+from tests.support.lab.world import World, is_ready, revision_of, uid_of
 
 Json = dict[str, Any]
 CLAIM = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from lab.kube_client import KubeClient
-from tests.lab.world import World
+from tests.support.lab.world import World
 
 Json = dict[str, Any]
 

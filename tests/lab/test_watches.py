@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from lab.kube_client import KubeClient
-from tests.lab.world import PATIENCE, World
+from tests.support.lab.world import PATIENCE, World
 
 Json = dict[str, Any]
 

@@ -12,7 +12,7 @@ from lab.etcd_gateway import NotSent, Unreachable
 from lab.fixture.names import REPLICAS
 from lab.workload import Ledger, Workload
 from lab.writers import Writers
-from tests.lab.nodes.waiting import until
+from tests.support.waiting import until
 
 
 class Gateway:

@@ -27,8 +27,8 @@ from replace_etcd.preflight.rights import (
     template_rights,
 )
 from replace_etcd.settings import Settings
-from tests.lab.conftest import run_control_plane
 from tests.support.documents import ROOT, page, section
+from tests.support.lab.control_plane import run_control_plane
 from tests.support.rbac import rights_of
 from workflows.engine.activities import HEARTBEAT
 

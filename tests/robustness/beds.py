@@ -14,9 +14,9 @@ from typing import Protocol
 
 from lab.binaries import etcd_folder
 from lab.processes import Component
-from tests.robustness import etcdctl, membership, ports
-from tests.robustness.etcdctl import Answer
-from tests.robustness.membership import Etcd
+from tests.support.faults import etcdctl, membership, ports
+from tests.support.faults.etcdctl import Answer
+from tests.support.faults.membership import Etcd
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 END_WITHIN = 30.0

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from tests.robustness.proxy import Call, command_of
+from tests.support.faults.proxy import Call, command_of
 
 RECORD = "/configmaps"
 READS = (("member", "list"), ("endpoint",), ("alarm", "list"), ("auth", "status"), ("user", "list"), ("get",))

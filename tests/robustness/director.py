@@ -28,10 +28,11 @@ from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal import replacements
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Effect, Fault, Row, Story, Way
 from tests.robustness.hung_worker import restart_hung_worker
-from tests.robustness.judge import EVERYTHING_BACK, Look, judge
-from tests.robustness.judge import Story as Seen
-from tests.robustness.killer import Mortal
-from tests.robustness.proxy import (
+from tests.robustness.standstill import while_it_comes_on
+from tests.support.faults.judge import EVERYTHING_BACK, Look, judge
+from tests.support.faults.judge import Story as Seen
+from tests.support.faults.killer import Mortal
+from tests.support.faults.proxy import (
     Call,
     Held,
     Passage,
@@ -42,9 +43,8 @@ from tests.robustness.proxy import (
     on,
     reset,
 )
-from tests.robustness.stage import FailedCluster, Handle, Stage, start
-from tests.robustness.standstill import while_it_comes_on
-from tests.robustness.user_cluster import FAILED
+from tests.support.faults.stage import FailedCluster, Handle, Stage, start
+from tests.support.faults.user_cluster import FAILED
 from tests.support.resets import reset_to, tasks_that_scheduled
 
 STANDSTILL = 600.0

@@ -24,7 +24,7 @@ from lab.options import LabOptions
 from tests.robustness.cells import Cell, Fault, Row, Story, Way, as_json, cells
 from tests.robustness.lab_stage import a_lab_stage
 from tests.robustness.matrix import CLEAN, Matrix, a_matrix, workers
-from tests.robustness.real_etcd import RealCluster
+from tests.support.faults.real_etcd import RealCluster
 
 AT_ONCE = 12
 WAYS = (Way.FORWARD, Way.INTERRUPTED, Way.BACK, Way.RESET, Way.HELD)

@@ -12,8 +12,8 @@ from contextlib import suppress
 
 from temporalio.service import RPCError
 
-from tests.robustness.killer import Mortal
-from tests.robustness.stage import Handle
+from tests.support.faults.killer import Mortal
+from tests.support.faults.stage import Handle
 
 EVERY = 10.0
 UNANSWERED = 4

@@ -21,12 +21,12 @@ from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
-from tests.lab.remote_exec import execute
-from tests.robustness import user_cluster
-from tests.robustness.judge import Listed, Look
-from tests.robustness.proxy import Call, Proxy, command_of
-from tests.robustness.stage import FailedCluster, start
-from tests.robustness.user_cluster import FAILED
+from tests.support.faults import user_cluster
+from tests.support.faults.judge import Listed, Look
+from tests.support.faults.proxy import Call, Proxy, command_of
+from tests.support.faults.stage import FailedCluster, start
+from tests.support.faults.user_cluster import FAILED
+from tests.support.lab.remote_exec import execute
 
 POLL = 0.2
 WITHIN = 120.0

@@ -15,11 +15,11 @@ from lab.temporal_server import TemporalServer
 from tests.robustness.backlog import Backlog
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Row, Story, Way, rows
 from tests.robustness.director import Play, Verdict
-from tests.robustness.killer import Mortal
-from tests.robustness.nodes import Cluster, Disks
-from tests.robustness.proxy import Call, Proxy
-from tests.robustness.room import RoomStage, a_room, worker
-from tests.robustness.stage import Stage
+from tests.support.faults.killer import Mortal
+from tests.support.faults.nodes import Cluster, Disks
+from tests.support.faults.proxy import Call, Proxy
+from tests.support.faults.room import RoomStage, a_room, worker
+from tests.support.faults.stage import Stage
 
 STEADY = "steady"
 POLICIES = ("OrderedReady", "Parallel")

@@ -17,7 +17,7 @@ import worker
 from tests.robustness.cells import Cell, Row, Way, cells
 from tests.robustness.full import key_of, table
 from tests.robustness.matrix import Result, a_matrix
-from tests.robustness.nodes import ModelCluster
+from tests.support.faults.nodes import ModelCluster
 
 AT_ONCE = 20
 ELSEWHERE = {

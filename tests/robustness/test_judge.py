@@ -8,7 +8,7 @@ import pytest
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.robustness.judge import Listed, Look, Pod, Story, judge
+from tests.support.faults.judge import Listed, Look, Pod, Story, judge
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 FAILED = "kube-etcd-1"

@@ -17,13 +17,13 @@ from temporalio.client import Client
 from lab.processes import Component
 from lab.temporal_server import TemporalServer
 from tests.robustness import hung_worker
-from tests.robustness.killer import Mortal
-from tests.robustness.room import ROOT
+from tests.support.faults.killer import Mortal
+from tests.support.faults.room import ROOT
 
 PROGRAM = """
 import os, signal, sys
 from pathlib import Path
-from tests.robustness.killer import again_and_again
+from tests.support.faults.killer import again_and_again
 
 def live():
     print(os.getpid(), flush=True)

@@ -9,8 +9,8 @@ import pytest
 
 from tests.robustness.cells import Cell, Fault, Story, Way
 from tests.robustness.matrix import a_matrix
-from tests.robustness.nodes import Cluster, Disks, ModelCluster
-from tests.robustness.real_etcd import RealCluster
+from tests.support.faults.nodes import Cluster, Disks, ModelCluster
+from tests.support.faults.real_etcd import RealCluster
 
 
 @pytest.mark.needs("time")

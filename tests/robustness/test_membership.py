@@ -23,7 +23,7 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.models.plan import Member
 from tests.robustness.beds import NAMES, Bed, ModelBed, RealBed
-from tests.robustness.etcdctl import Answer
+from tests.support.faults.etcdctl import Answer
 
 FIRST, FAILED, LAST = NAMES
 WITHIN = 60.0

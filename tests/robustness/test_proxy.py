@@ -14,10 +14,7 @@ from lab.kubeconfig import read_kubeconfig
 from lab.pki import AdminPki
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, NotStarted, OutcomeUnknown, Unreachable
-from tests.lab.conftest import client, pki, run_control_plane, world
-from tests.lab.node_agent import NodeAgent
-from tests.lab.world import World
-from tests.robustness.proxy import (
+from tests.support.faults.proxy import (
     Act,
     Held,
     Proxy,
@@ -29,7 +26,10 @@ from tests.robustness.proxy import (
     on,
     reset,
 )
-from tests.robustness.worker_process import connected
+from tests.support.faults.worker_process import connected
+from tests.support.lab.control_plane import client, pki, run_control_plane, world
+from tests.support.lab.node_agent import NodeAgent
+from tests.support.lab.world import World
 
 __all__ = ["client", "pki", "world"]
 

@@ -16,9 +16,9 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import replacements
-from tests.robustness.nodes import ModelCluster
-from tests.robustness.room import Room, a_room, worker
-from tests.robustness.user_cluster import FAILED, node_of
+from tests.support.faults.nodes import ModelCluster
+from tests.support.faults.room import Room, a_room, worker
+from tests.support.faults.user_cluster import FAILED, node_of
 
 QUEUE = "one-at-a-time"
 WITHIN = 480.0

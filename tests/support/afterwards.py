@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from replace_etcd.cluster import CONFIG_MAP, NODE, POD
-from tests.e2e.conftest import NAMESPACE, Scene
+from tests.support.scene import NAMESPACE, Scene
 
 BLOCKING = {
     "apiVersion": "policy/v1",

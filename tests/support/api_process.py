@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from lab.processes import Component
-from tests.lab.nodes.waiting import until
 from tests.support.command_server import COMMAND, program
+from tests.support.waiting import until
 
 WITHIN = 60.0
 LISTENS = "the API listens"

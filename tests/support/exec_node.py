@@ -8,8 +8,8 @@ import pytest
 
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.lab.node_agent import NodeAgent
-from tests.lab.world import World
+from tests.support.lab.node_agent import NodeAgent
+from tests.support.lab.world import World
 
 
 @pytest.fixture

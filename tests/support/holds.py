@@ -13,8 +13,8 @@ from replace_etcd.models.audit import EventKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Plan, Resume
 from replace_etcd.models.result import Progress, ReplacementResult
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import PINS, PLAN, Script
+from tests.support.script import PINS, PLAN, Script
+from tests.support.scripted_worker import ScriptedWorker
 
 Handle = WorkflowHandle[Any, ReplacementResult]
 

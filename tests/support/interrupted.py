@@ -6,8 +6,8 @@ from typing import Any
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.restoring import RecordsFound, Restored, TakenOver, Verdict
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import BACKUP, PINS, Script
+from tests.support.script import BACKUP, PINS, Script
+from tests.support.scripted_worker import ScriptedWorker
 
 FIND, TAKE = "find_interrupted_replacements", "take_over_record"
 ONE = {"user_cluster": "user-cluster-1"}

@@ -7,7 +7,7 @@ import asyncio
 from temporalio.client import Client
 
 from replace_etcd.models.restoring import Restored, RestoreResult
-from tests.e2e.conftest import (
+from tests.support.scene import (
     NAMESPACE,
     WITHIN,
 )

@@ -13,7 +13,7 @@ from lab.pki import AdminPki
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.admin_cluster import connect
 from replace_etcd.preflight.rights import Right
-from tests.lab.world import World
+from tests.support.lab.world import World
 
 RBAC = "rbac.authorization.k8s.io"
 

@@ -10,7 +10,7 @@ from typing import Any
 from lab.fixture.names import NODES
 from lab.kube_client import ApiError
 from replace_etcd.models.plan import Plan, Verdict
-from tests.e2e.looking import Looking
+from tests.support.preflight_in_lab import Looking
 
 SLEEPER = {"name": "main", "image": "registry.example/x:1", "command": ["/bin/sh", "-c", "sleep infinity"]}
 

@@ -11,7 +11,7 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.models.plan import Pins
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.workflows.script import PINS
+from tests.support.script import PINS
 
 OF_ROOT = PINS.model_copy(
     update={"client_secret": "root-certs", "client_endpoint": "https://{pod}.etcd:2379", "survivors": []}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, Object
 from replace_etcd.models.plan import FlagPlace, Survivor
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd
-from tests.workflows.script import PINS as SCRIPTED
+from tests.support.script import PINS as SCRIPTED
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
 FLAG = FlagPlace(pointer="/spec/template/spec/containers/0/args/0", original="new", existing="existing")
 PINS = SCRIPTED.model_copy(

@@ -7,7 +7,7 @@ from typing import Any
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from tests.workflows.script import BACKUP, PINS
+from tests.support.script import BACKUP, PINS
 
 NOW = datetime(2026, 7, 1, 12, 0, 30, tzinfo=UTC)
 OLD, NEW = "b1", "d4"

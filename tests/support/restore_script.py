@@ -8,8 +8,8 @@ import re
 from pathlib import Path
 
 from lab.binaries import control_plane_folder
-from tests.e2e.conftest import NAMESPACE, WITHIN, Scene
 from tests.support.documents import ROOT, page
+from tests.support.scene import NAMESPACE, WITHIN, Scene
 
 SCRIPT = ROOT / "deploy/restore/restore.sh"
 IMAGE = "gcr.io/gke-on-prem-release/etcd-util:latest"

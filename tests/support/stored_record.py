@@ -5,7 +5,7 @@ from __future__ import annotations
 from replace_etcd.cluster import CONFIG_MAP, NODE, Object
 from replace_etcd.kubernetes.cordon import EXCLUSIVE
 from replace_etcd.models.record import Record
-from tests.activities.conftest import SETTINGS, Bench
+from tests.support.activity_bench import SETTINGS, Bench
 
 
 async def read(bench: Bench) -> tuple[Object, Record]:

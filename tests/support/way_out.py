@@ -4,7 +4,7 @@ import shlex
 from pathlib import Path
 
 from replace_etcd.models.plan import Plan
-from tests.lab.kubectl import Kubectl
+from tests.support.lab.kubectl import Kubectl
 
 
 def way_out_of(plan: Plan, name: str) -> str:

@@ -12,7 +12,7 @@ from activities.replacement_runs import ReplacementRunActivities
 from replace_etcd.models.failed_replicas import RunningReplacements
 from replace_etcd.models.survey import Health, Replacement, Surveyed, SurveyedEtcd, SurveyedMember
 from replace_etcd.temporal.task_queues import waits_of
-from tests.workflows.script import Script
+from tests.support.script import Script
 from workflows.deliver_audit import DeliverAudit
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas

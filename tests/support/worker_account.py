@@ -25,10 +25,10 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.rights import Right
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.e2e.conftest import NAMESPACE, Scene, worker_of
-from tests.e2e.looking import IDENTITY, NoRuns
-from tests.lab.kubectl import Kubectl
+from tests.support.lab.kubectl import Kubectl
+from tests.support.preflight_in_lab import IDENTITY, NoRuns
 from tests.support.rbac import DRAINS_NODES, FILE
+from tests.support.scene import NAMESPACE, Scene, worker_of
 
 ACCOUNT = "replace-etcd"
 USER = f"system:serviceaccount:{ACCOUNT}:{ACCOUNT}"

@@ -25,8 +25,8 @@ from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
 from replace_etcd.monitoring.replacements import Replacements
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.monitoring import named_metrics
-from tests.workflows.conftest import playing
-from tests.workflows.script import VOTERS, Script
+from tests.support.script import VOTERS, Script
+from tests.support.scripted_worker import playing
 
 ONE_FAILED = SurveyedEtcd(
     namespace="user-cluster-1",

@@ -15,8 +15,8 @@ from temporalio.worker import UnsandboxedWorkflowRunner
 from lab.control_plane.serving import LOOPBACK
 from lab.temporal_server import TemporalServer
 from replace_etcd.monitoring.traces import sending_traces
-from tests.workflows.conftest import playing
-from tests.workflows.script import Script
+from tests.support.script import Script
+from tests.support.scripted_worker import playing
 
 
 class Collector(HTTPServer):

@@ -8,9 +8,9 @@ import pytest
 from playwright.async_api import expect
 
 from replace_etcd.api import tokens
-from tests.cli.conftest import client, user_cluster
 from tests.support.api_process import serving
 from tests.support.encryption import encrypting, line
+from tests.support.terminal import client, user_cluster
 from tests.ui.web_ui import web_ui
 
 __all__ = ["client", "user_cluster"]

@@ -13,9 +13,9 @@ from lab.temporal_server import TemporalServer
 from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.temporal import replacements
-from tests.cli.conftest import client, script, working
+from tests.support.script import PLAN, Script
+from tests.support.terminal import client, script, working
 from tests.ui.web_ui import web_ui
-from tests.workflows.script import PLAN, Script
 
 __all__ = ["client", "script"]
 

@@ -11,7 +11,7 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.plan import Pins
 from tests.support.recheck import PINS
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 
 def asked(*questions: list[str]) -> list[CommandResult]:

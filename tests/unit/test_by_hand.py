@@ -18,7 +18,7 @@ from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support.needs import NEEDS
 from tests.support.records import NEW, NOW, OLD, record
-from tests.workflows.script import PINS
+from tests.support.script import PINS
 
 SETTINGS = Settings()
 LIMIT = 100_000  # a ConfigMap may hold ten times as much

@@ -13,8 +13,8 @@ from replace_etcd.kubernetes.etcdctl_access import documented_access
 from replace_etcd.preflight.certificates import certificate_files, check_in_utility_pod
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.unit.scripted_etcd import certificate
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import certificate
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 

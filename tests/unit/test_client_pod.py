@@ -21,8 +21,8 @@ from replace_etcd.settings import Settings
 from tests.support import stateful_sets
 from tests.support.ready_pods import OF_ROOT, Cluster
 from tests.support.records import record
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 
 NAME = client_pod_name(Settings())
 

@@ -16,7 +16,7 @@ from replace_etcd.models.plan import FlagPlace
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.resume import is_half_done, original_flag
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 STATE, COPY = "ETCD_INITIAL_CLUSTER_STATE", "the-copy"
 FILE = """

@@ -9,8 +9,8 @@ from replace_etcd.models.request import Approval, ReplacementRequest, SignedReas
 from replace_etcd.preflight.resume import resume_with_silent_member
 from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support.records import record
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 from workflows.engine.deleted_node import approval_holds
 from workflows.engine.parent import Parent
 

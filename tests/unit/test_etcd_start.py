@@ -15,7 +15,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.etcd_start import check_etcd_start
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 STATE = "--initial-cluster-state=new"
 VARIABLE = "ETCD_INITIAL_CLUSTER_STATE"

@@ -11,8 +11,8 @@ from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.answers import answer_of
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import ClusterHealth, read_health
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd
-from tests.workflows.script import PINS as SCRIPTED
+from tests.support.script import PINS as SCRIPTED
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
 REPLACED = "kube-etcd-1"
 TIMED_OUT = "ended with exit code 1: context deadline exceeded"

@@ -13,7 +13,7 @@ from replace_etcd.etcd.joining import how_far
 from replace_etcd.kubernetes import drain
 from replace_etcd.kubernetes.drain import Drain
 from replace_etcd.settings import Settings
-from tests.unit.scripted_etcd import status_of
+from tests.support.scripted_etcd import status_of
 
 
 class Node:

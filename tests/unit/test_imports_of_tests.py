@@ -26,3 +26,14 @@ def test_no_test_is_imported() -> None:
     }
     found = {str(file.relative_to(TESTS)): imported(source) & tests for file, source in naming_one.items()}
     assert not {file: names for file, names in found.items() if names}
+
+
+def test_what_two_folders_share_is_in_support() -> None:
+    files = [*TESTS.rglob("*.py"), *(TESTS.parent / "benchmarks").glob("*.py")]
+    foreign = {
+        f"{file.relative_to(TESTS.parent)} imports from tests/{folder}"
+        for file in files
+        for folder in re.findall(r"^ *(?:from|import) tests\.(\w+)", file.read_text(), re.MULTILINE)
+        if folder != "support" and not file.is_relative_to(TESTS / folder)
+    }
+    assert not foreign

@@ -16,10 +16,10 @@ from replace_etcd.preflight.resume import resume_with_all_answering, resume_with
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.activities.conftest import stateful_set
+from tests.support.activity_bench import stateful_set
 from tests.support.records import record
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 
 CLAIMED = PINS.model_copy(update={"member_id": "b2", "in_its_turn": True})
 """b was removed and b2 added, which was lost: the run that is to remove it has claimed the record."""

@@ -13,7 +13,7 @@ from replace_etcd.models.plan import Check, Member, Pins, Survivor, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.new_member import check_new_member, service_of
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd, status_of
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
 
 OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE
 HEALTH = {"httpGet": {"path": "/health", "port": 2381}}

@@ -9,9 +9,8 @@ import pytest
 
 from lab.processes import Component
 from replace_etcd.settings import Settings
-from tests.e2e.conftest import worker_of
-from tests.robustness import room
-from tests.robustness.explorer import system
+from tests.support.faults import room, system
+from tests.support.scene import worker_of
 
 ANY: Any = SimpleNamespace(address="127.0.0.1:1", url="http://127.0.0.1:1", kubeconfig="kubeconfig")
 

@@ -9,7 +9,7 @@ from replace_etcd.preflight import drain
 from replace_etcd.preflight.drain import check_drain, check_eviction
 from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support import stateful_sets
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 UNDECIDED = Eviction(admitted=False, status=429, reason="is still being processed", undecided=True)
 NO_ROOM = Eviction(admitted=False, status=429, reason="needs 2 healthy pods and has 1 currently")

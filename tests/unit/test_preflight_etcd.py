@@ -28,9 +28,9 @@ from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivo
 from replace_etcd.preflight.state import Findings, PreflightState, is_transient
 from replace_etcd.preflight.survivors import check_alarms
 from replace_etcd.step import step
+from tests.support import scripted_etcd
 from tests.support.records import record
-from tests.unit import scripted_etcd
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd, certificate
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd, certificate
 
 REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
 OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE

@@ -8,8 +8,8 @@ from replace_etcd.cluster import POD, Object
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.preflight.health import check_health
 from replace_etcd.preflight.state import Findings
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 from tests.support.stateful_sets import KUBECEPTION
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd
 
 STATEFUL_SET: Object = {**KUBECEPTION, "metadata": {**KUBECEPTION["metadata"], "uid": "set"}}
 

@@ -9,8 +9,8 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.new_volume import check_new_volume, claim_being_left
 from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support.records import record
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 
 CLAIM = "data-kube-etcd-1"
 PLACE: Object = {"metadata": {"name": "node-3", "labels": {"kubernetes.io/hostname": "node-3"}}, "spec": {}}

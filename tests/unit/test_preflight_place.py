@@ -12,8 +12,8 @@ from replace_etcd.preflight.node import find_node
 from replace_etcd.preflight.placement import check_readiness, look_elsewhere
 from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support.records import record
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 
 RENEWED = (datetime.now(UTC) - timedelta(minutes=7)).isoformat().replace("+00:00", "Z")
 

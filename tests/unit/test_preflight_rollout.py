@@ -11,7 +11,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.managers import check_managers
 from replace_etcd.preflight.rollout import check_rollout
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
 ARGS = ["--name=a", "--initial-cluster-state=new"]
 ON_DELETE = {"type": "OnDelete"}

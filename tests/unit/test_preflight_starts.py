@@ -6,7 +6,7 @@ from replace_etcd.models.plan import Survivor, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.recent_starts import check_starts
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 
 def started(minutes_ago: float = 0.0, **restarts: int) -> PreflightState:

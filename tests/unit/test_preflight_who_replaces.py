@@ -18,7 +18,7 @@ from replace_etcd.preflight.who_replaces import refuse_if_others_replace
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets
 from tests.support.records import record
-from tests.workflows.script import PINS
+from tests.support.script import PINS
 
 
 def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:

@@ -10,8 +10,8 @@ from replace_etcd.models.orders import Fence, Order, Recalled
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Survivor
 from replace_etcd.record.config_map import new_record
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 
 SURVIVORS = [Survivor(pod=f"kube-etcd-{n}", pod_uid="u", member_id=f"{10 + n:x}") for n in (0, 2)]
 FAILED = PINS.model_copy(update={"member_id": "b", "survivors": SURVIVORS})

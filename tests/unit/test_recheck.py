@@ -13,7 +13,7 @@ from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.recheck import PINS, _pod, still
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from replace_etcd.errors import PreconditionFailed, UtilityPodGone, VolumeTaken
 from replace_etcd.models.orders import Fence, UtilityPodOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.settings import Settings
-from tests.workflows.script import PINS
+from tests.support.script import PINS
 
 FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.CLEANING)
 ORDER = UtilityPodOrder(pins=PINS, fence=FENCE, utility_uid="uid-utility", member_inode="7")

@@ -16,8 +16,8 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.access import way_out
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.settings import Settings
+from tests.support.scripted_etcd import ScriptedEtcd
 from tests.support.stateful_sets import stateful_set
-from tests.unit.scripted_etcd import ScriptedEtcd
 
 ENDPOINT = "unix://etcd.sock:0"
 PASSWORD = "it's $HOME: 'root'"

@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.cordon import HOLDER_PREFIX
 from replace_etcd.models.orders import Left
 from replace_etcd.step import step
 from tests.support.recheck import PINS
-from tests.unit.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
 FAILED = PINS.replica
 NODE_OF_FAILED = f"node-of-{FAILED}"

@@ -9,7 +9,7 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd import client
 from replace_etcd.etcd.client import EtcdClient
 from tests.support.recheck import PINS
-from tests.unit.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd
 
 QUESTION = ["endpoint", "status", "-w", "json"]
 

@@ -25,9 +25,9 @@ from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.utility_image import check_utility_image, security_contexts, utility_image_pins
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.ready_pods import Cluster
+from tests.support.script import PINS
+from tests.support.scripted_etcd import ScriptedEtcd
 from tests.support.stateful_sets import stateful_set
-from tests.unit.scripted_etcd import ScriptedEtcd
-from tests.workflows.script import PINS
 from workflows.engine.errors import reason_of
 
 REQUEST = ReplacementRequest(user_cluster="user-cluster-1")

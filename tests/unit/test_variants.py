@@ -3,7 +3,7 @@
 import itertools
 
 from lab.fixture.shapes import SHAPES
-from tests.e2e.variants import ALL, IN_CI, PAIRWISE
+from tests.support.variants import ALL, IN_CI, PAIRWISE
 
 
 def pairs(rows: list[tuple[str, ...]]) -> set[tuple[object, ...]]:

@@ -22,8 +22,8 @@ from tests.support.order_of_steps import (
     UNCORDON,
     UTILITY,
 )
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import PINS, REFUSING, Script
+from tests.support.script import PINS, REFUSING, Script
+from tests.support.scripted_worker import ScriptedWorker
 from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 RECALL = "recall_what_was_begun"

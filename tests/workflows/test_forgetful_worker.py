@@ -26,8 +26,8 @@ from replace_etcd.temporal.service import register_search_attributes
 from tests.support.holds import PEOPLE, STORE, asked, dead_node, kinds, resuming
 from tests.support.replay import replay
 from tests.support.resets import FIRST_TASK, reset_to, tasks_that_scheduled
-from tests.workflows.conftest import ScriptedWorker, playing
-from tests.workflows.script import PLAN, Script
+from tests.support.script import PLAN, Script
+from tests.support.scripted_worker import ScriptedWorker, playing
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 Handle = WorkflowHandle[Any, Any]

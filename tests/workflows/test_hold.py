@@ -28,8 +28,8 @@ from tests.support.order_of_steps import (
     UNCORDON,
     UTILITY,
 )
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import BACKUP, PINS, PLAN, REFUSING
+from tests.support.script import BACKUP, PINS, PLAN, REFUSING
+from tests.support.scripted_worker import ScriptedWorker
 from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 JOINED = [

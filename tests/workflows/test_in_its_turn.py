@@ -10,7 +10,7 @@ from replace_etcd.models.orders import NodeTaken, Preflighted, RemovalSettled
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from tests.support.holds import asked, resuming
-from tests.workflows.conftest import ScriptedWorker
+from tests.support.scripted_worker import ScriptedWorker
 
 NOT_SENT = RemovalSettled(may_be_sent=True, only_an_earlier_one=True)
 

@@ -6,7 +6,7 @@ import pytest
 from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 
-from tests.workflows.conftest import ScriptedWorker
+from tests.support.scripted_worker import ScriptedWorker
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.declared import COMPENSATIONS, WAITS
 from tests.support.order_of_steps import JOIN, MAKE_ROOM, RESTORE
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import PINS, PLAN
+from tests.support.script import PINS, PLAN
+from tests.support.scripted_worker import ScriptedWorker
 
 
 async def test_the_steps_come_in_the_order_of_the_contract(scripted: ScriptedWorker) -> None:

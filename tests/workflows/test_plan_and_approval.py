@@ -8,8 +8,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from tests.support.holds import asked, waiting
 from tests.support.order_of_steps import MAKE_ROOM
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import PINS, PLAN
+from tests.support.script import PINS, PLAN
+from tests.support.scripted_worker import ScriptedWorker
 
 
 async def test_a_dry_run_stops_after_the_preflight_and_returns_the_plan(scripted: ScriptedWorker) -> None:

@@ -22,8 +22,8 @@ from replace_etcd.models.survey import Replacement, Surveyed
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.failed_replicas import page
 from tests.support.holds import asked, waiting
+from tests.support.script import PINS, PLAN, REFUSING
 from tests.support.whole_node import etcd, has_failed, replacing
-from tests.workflows.script import PINS, PLAN, REFUSING
 from workflows import replace_failed_replicas
 from workflows.engine.failed_replicas import MOST_REPLICAS
 

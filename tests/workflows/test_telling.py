@@ -13,8 +13,8 @@ from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.result import Outcome
 from tests.support.holds import PEOPLE, STORE, held, kinds, waiting
 from tests.support.interrupted import found, records, restored
-from tests.workflows.conftest import ScriptedWorker
-from tests.workflows.script import PLAN, REFUSING
+from tests.support.script import PLAN, REFUSING
+from tests.support.scripted_worker import ScriptedWorker
 
 
 async def ended(scripted: ScriptedWorker, **fields: Any) -> WorkflowHandle[Any, Any]:

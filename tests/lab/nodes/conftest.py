@@ -14,7 +14,7 @@ from lab.kube_client import KubeClient
 from lab.layout import Layout
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.lab.conftest import KINDS
+from tests.support.lab.control_plane import KINDS
 
 
 @pytest.fixture(scope="package", params=KINDS)

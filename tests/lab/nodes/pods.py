@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.lab.world import World
+from tests.support.lab.world import World
 
 Json = dict[str, Any]
 

@@ -10,8 +10,8 @@ import pytest
 
 from lab.client import LabClient
 from tests.lab.nodes import pods
-from tests.lab.remote_exec import execute
-from tests.lab.world import World
+from tests.support.lab.remote_exec import execute
+from tests.support.lab.world import World
 
 pytestmark = [pytest.mark.needs("namespaces")]
 NODE = "node-3"

@@ -6,9 +6,9 @@ import pytest
 
 from lab.client import LabClient
 from tests.lab.nodes import pods
-from tests.lab.nodes.waiting import until
-from tests.lab.remote_exec import execute
-from tests.lab.world import Json, World
+from tests.support.lab.remote_exec import execute
+from tests.support.lab.world import Json, World
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 

@@ -8,9 +8,9 @@ import aiohttp
 import pytest
 
 from tests.lab.nodes import pods
-from tests.lab.nodes.waiting import until
-from tests.lab.remote_exec import STATUS, V4, V5, execute, read, session
-from tests.lab.world import World
+from tests.support.lab.remote_exec import STATUS, V4, V5, execute, read, session
+from tests.support.lab.world import World
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 

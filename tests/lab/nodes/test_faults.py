@@ -18,7 +18,7 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cli.commands.lab import break_lab, print_status, turn_on
 from tests.lab.nodes import pods
-from tests.lab.nodes.waiting import WITHOUT_A_QUORUM, until
+from tests.support.waiting import WITHOUT_A_QUORUM, until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 REAL = pytest.mark.needs("kubernetes")

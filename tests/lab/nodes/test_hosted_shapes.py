@@ -17,8 +17,8 @@ from lab.fixture.names import NAMESPACE
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.lab.nodes.waiting import until
-from tests.lab.remote_exec import execute
+from tests.support.lab.remote_exec import execute
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 IN_CI_SIMULATED = [

@@ -14,7 +14,7 @@ from lab.client import LabError
 from lab.layout import Layout
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.lab.nodes.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from tests.lab.nodes import pods
-from tests.lab.nodes.waiting import until
-from tests.lab.remote_exec import execute
-from tests.lab.world import World, uid_of
+from tests.support.lab.remote_exec import execute
+from tests.support.lab.world import World, uid_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 

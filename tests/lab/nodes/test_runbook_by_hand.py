@@ -14,9 +14,9 @@ from lab.fixture.names import REPLICAS
 from lab.models import Fault, LabStatus, Seen
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.lab.nodes.kubectl import Kubectl
-from tests.lab.nodes.runbook import ByHand
-from tests.lab.nodes.waiting import WITHOUT_A_QUORUM, until
+from tests.support.lab.by_hand import Kubectl
+from tests.support.lab.runbook import ByHand
+from tests.support.waiting import WITHOUT_A_QUORUM, until
 
 pytestmark = [
     pytest.mark.needs("kubectl", "namespaces"),

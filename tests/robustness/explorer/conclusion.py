@@ -29,8 +29,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.temporal.search_attributes import PHASE
 from tests.robustness.explorer.story import RunStory
-from tests.robustness.explorer.system import System
 from tests.robustness.standstill import while_it_comes_on
+from tests.support.faults.system import System
 
 STANDSTILL = 600.0
 """So long may the history of a run stay as it is, on the slowest machine."""

@@ -27,15 +27,15 @@ from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from tests.robustness.explorer.actors import actors
 from tests.robustness.explorer.conclusion import AWAY, Conclusion, NoEnd, until_nothing_runs
-from tests.robustness.explorer.model import Open, running_models
-from tests.robustness.explorer.observations import Watcher, ended_orders, look, sightings
-from tests.robustness.explorer.schedule import CRASHES, SHARED, Fault, Moment, Schedule, schedule_of
 from tests.robustness.explorer.story import RunStory, removals
-from tests.robustness.explorer.system import System, running_system
-from tests.robustness.explorer.verdict import ending, verdict
-from tests.robustness.judge import Look, Story
 from tests.robustness.standstill import while_it_comes_on
-from tests.robustness.user_cluster import FAILED
+from tests.support.faults.judge import Look, Story
+from tests.support.faults.model import Open, running_models
+from tests.support.faults.observations import Watcher, ended_orders, look, sightings
+from tests.support.faults.schedule import CRASHES, SHARED, Fault, Moment, Schedule, schedule_of
+from tests.support.faults.system import System, running_system
+from tests.support.faults.user_cluster import FAILED
+from tests.support.faults.verdict import ending, verdict
 
 STANDSTILL = 120.0
 """So long is a further step waited for, at which a fault may be due."""

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.robustness.explorer.schedule import Fault, Schedule
-from tests.robustness.explorer.verdict import Excuses
+from tests.support.faults.schedule import Fault, Schedule
+from tests.support.faults.verdict import Excuses
 
 NOT_DONE = ("not there", "met nothing", "too late", "nothing to revert", "too early")
 DELETED_BEFORE_THE_BACKUP = "deleted before anybody had a backup"

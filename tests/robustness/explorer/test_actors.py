@@ -11,8 +11,8 @@ from temporalio.api.workflowservice.v1 import GetSystemInfoRequest
 from lab.fixture.names import REPLICAS
 from lab.options import LabOptions
 from tests.robustness.explorer.actors import actors
-from tests.robustness.explorer.schedule import Fault
-from tests.robustness.explorer.system import System, running_system
+from tests.support.faults.schedule import Fault
+from tests.support.faults.system import System, running_system
 
 WITHIN = 120.0
 LONG = 600.0

@@ -8,11 +8,11 @@ import pytest
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.robustness.explorer.observations import Entry, Observations, Sample
-from tests.robustness.explorer.schedule import Fault, schedule_of
 from tests.robustness.explorer.story import RunStory, removals
-from tests.robustness.explorer.verdict import Excuses, ending, verdict
-from tests.robustness.judge import ON_DELETE, Listed, Look, Pod, Story
+from tests.support.faults.judge import ON_DELETE, Listed, Look, Pod, Story
+from tests.support.faults.observations import Entry, Observations, Sample
+from tests.support.faults.schedule import Fault, schedule_of
+from tests.support.faults.verdict import Excuses, ending, verdict
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 OLD = (Listed("a0", NAMES[0]), Listed("a1", NAMES[1]), Listed("a2", NAMES[2]))

@@ -10,8 +10,8 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from tests.robustness.explorer.schedule import Fault
-    from tests.robustness.explorer.system import System
+    from tests.support.faults.schedule import Fault
+    from tests.support.faults.system import System
 
 Actor = Callable[["System", "Fault"], Coroutine[Any, Any, str]]
 """Returns what became of it, for the story."""

@@ -7,9 +7,9 @@ from lab.kube_client import ApiError, Json
 from replace_etcd.kubernetes.pod_template import read_pointer
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
 from tests.robustness.explorer.actors import Actor
-from tests.robustness.explorer.schedule import Fault
 from tests.robustness.explorer.story import DELETED_AFTERWARDS, DELETED_BEFORE_THE_BACKUP
-from tests.robustness.explorer.system import RECORD, System
+from tests.support.faults.schedule import Fault
+from tests.support.faults.system import RECORD, System
 
 DELETED = "deleted"
 MARK = {"metadata": {"annotations": {"explorer/was-here": "yes"}}}

@@ -7,8 +7,8 @@ from temporalio.client import WorkflowHandle
 from temporalio.exceptions import WorkflowAlreadyStartedError
 
 from tests.robustness.explorer.actors import Actor
-from tests.robustness.explorer.schedule import Fault
-from tests.robustness.explorer.system import System
+from tests.support.faults.schedule import Fault
+from tests.support.faults.system import System
 from tests.support.resets import reset_to
 
 REASON = "the explorer"

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from lab.client import LabError
 from tests.robustness.explorer.actors import Actor
-from tests.robustness.explorer.schedule import Fault
-from tests.robustness.explorer.system import WORKERS, System
+from tests.support.faults.schedule import Fault
+from tests.support.faults.system import WORKERS, System
 
 BACK_WITHIN = 60.0
 AGAIN = 0.5

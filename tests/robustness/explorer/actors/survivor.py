@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from lab.client import LabError
 from tests.robustness.explorer.actors import Actor
-from tests.robustness.explorer.schedule import Fault
-from tests.robustness.explorer.system import System
+from tests.support.faults.schedule import Fault
+from tests.support.faults.system import System
 
 
 async def kill(system: System, fault: Fault) -> str:

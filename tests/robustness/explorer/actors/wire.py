@@ -9,9 +9,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from tests.robustness.explorer.actors import Actor
-from tests.robustness.explorer.schedule import Fault
-from tests.robustness.explorer.system import System
-from tests.robustness.proxy import (
+from tests.support.faults.proxy import (
     Act,
     Call,
     Held,
@@ -23,6 +21,8 @@ from tests.robustness.proxy import (
     on,
     reset,
 )
+from tests.support.faults.schedule import Fault
+from tests.support.faults.system import System
 
 CHANGES = ("POST", "PUT", "PATCH", "DELETE")
 

@@ -17,9 +17,9 @@ from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from lab.models import Evidence, Member
 from replace_etcd.models.record import Record
-from tests.robustness.explorer.system import Place, System
-from tests.robustness.judge import Listed, Look, Pod
-from tests.robustness.user_cluster import OWN, RECORD, UTILITY, flag_in, is_ready, reason_in
+from tests.support.faults.judge import Listed, Look, Pod
+from tests.support.faults.system import Place, System
+from tests.support.faults.user_cluster import OWN, RECORD, UTILITY, flag_in, is_ready, reason_in
 
 PERIOD = 0.5
 RETRY = 0.1

@@ -3,7 +3,7 @@
 Every activity gets a client of its own whose server address names it, so that the proxy knows whose request it
 breaks. Nothing of the product knows of it.
 
-Run: `python -m tests.robustness.worker_process PROXY_URL [hurry] [unsandboxed]`.
+Run: `python -m tests.support.faults.worker_process PROXY_URL [hurry] [unsandboxed]`.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from replace_etcd.etcd import client
 from replace_etcd.kubernetes import admin_cluster, api_server, websocket
 from replace_etcd.kubernetes.admin_cluster import KubernetesCluster
 from replace_etcd.record import fence
-from tests.robustness.killer import again_and_again
-from tests.robustness.proxy import PREFIX
+from tests.support.faults.killer import again_and_again
+from tests.support.faults.proxy import PREFIX
 from workflows.engine import activities
 
 HURRY = 3

@@ -14,13 +14,13 @@ from pathlib import Path
 from lab.fixture.names import REPLICAS
 from lab.models import Evidence, Member, Seen
 from lab.temporal_server import TemporalServer
-from tests.robustness import user_cluster
-from tests.robustness.explorer.schedule import Schedule
-from tests.robustness.explorer.system import WORKERS, Place, System
-from tests.robustness.killer import Mortal
-from tests.robustness.membership import Refused, TimedOut
-from tests.robustness.nodes import ModelCluster
-from tests.robustness.room import RoomCluster, RoomStage, a_room, worker
+from tests.support.faults import user_cluster
+from tests.support.faults.killer import Mortal
+from tests.support.faults.membership import Refused, TimedOut
+from tests.support.faults.nodes import ModelCluster
+from tests.support.faults.room import RoomCluster, RoomStage, a_room, worker
+from tests.support.faults.schedule import Schedule
+from tests.support.faults.system import WORKERS, Place, System
 
 JANITOR_SECONDS = 5
 Open = Callable[[Schedule], AbstractAsyncContextManager[System]]

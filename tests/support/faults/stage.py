@@ -11,8 +11,8 @@ from temporalio.common import WorkflowIDConflictPolicy
 from lab.judge import Sighting
 from replace_etcd.models.restoring import RestoreResult
 from replace_etcd.models.result import ReplacementResult
-from tests.robustness.judge import Look
-from tests.robustness.proxy import Proxy
+from tests.support.faults.judge import Look
+from tests.support.faults.proxy import Proxy
 
 Handle = WorkflowHandle[Any, ReplacementResult]
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.robustness.membership import Etcd, Group, Member, Refused, TimedOut, peer_url
+from tests.support.faults.membership import Etcd, Group, Member, Refused, TimedOut, peer_url
 
 Json = dict[str, Any]
 VERSION = "3.5.35"

@@ -41,8 +41,8 @@ from replace_etcd.models.result import Progress, ReplacementResult
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.e2e.conftest import NAMESPACE, WITHIN, Scene, as_asked, worker_of
-from tests.robustness.proxy import Call, Held, Passage, Proxy, Rule
+from tests.support.faults.proxy import Call, Held, Passage, Proxy, Rule
+from tests.support.scene import NAMESPACE, WITHIN, Scene, as_asked, worker_of
 
 FAILED = "kube-etcd-1"
 SURVIVORS = ("kube-etcd-0", "kube-etcd-2")

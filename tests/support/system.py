@@ -23,9 +23,9 @@ from lab.kubeconfig import read_kubeconfig
 from lab.pki import AdminPki, EtcdPki
 from lab.processes import Component
 from lab.temporal_server import running_temporal
-from tests.robustness.membership import Directory, Member
-from tests.robustness.nodes import ModelCluster, Nodes
-from tests.robustness.proxy import Proxy
+from tests.support.faults.membership import Directory, Member
+from tests.support.faults.nodes import ModelCluster, Nodes
+from tests.support.faults.proxy import Proxy
 
 WITHIN = 180.0
 POLL = 0.05

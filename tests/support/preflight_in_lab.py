@@ -20,7 +20,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain, UntoldEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.e2e.conftest import NAMESPACE, as_asked
+from tests.support.scene import NAMESPACE, as_asked
 
 IDENTITY = TemporalIdentity("temporal-1", "default")
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from lab.fixture.names import NAMESPACE, REPLICAS, SERVICE, node_of
-from tests.lab.nodes.kubectl import Kubectl, KubectlFailed, utility_pod
-from tests.lab.nodes.waiting import until
+from tests.support.lab.by_hand import Kubectl, KubectlFailed, utility_pod
+from tests.support.waiting import until
 
 SCRIPT = Path(__file__).with_name("runbook.sh")
 FLAG = "--initial-cluster-state="

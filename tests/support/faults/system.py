@@ -29,13 +29,13 @@ from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
-from tests.robustness.explorer.schedule import Moment, Params
-from tests.robustness.killer import Mortal
-from tests.robustness.proxy import Call, Proxy
+from tests.support.faults.killer import Mortal
+from tests.support.faults.proxy import Call, Proxy
+from tests.support.faults.schedule import Moment, Params
 from tests.support.own_audit import own_audit
 
 if TYPE_CHECKING:
-    from tests.robustness.explorer.model import ModelLab
+    from tests.support.faults.model import ModelLab
 
 RECORD = "kube-etcd-replacement"
 WORKERS = 2
@@ -187,5 +187,5 @@ def worker(number: int, proxy: Proxy, temporal: TemporalServer, directory: Path)
         "TEMPORAL_ADDRESS": temporal.address,
         "PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH")))),
     }
-    command = [sys.executable, "-m", "tests.robustness.worker_process", proxy.url]
+    command = [sys.executable, "-m", "tests.support.faults.worker_process", proxy.url]
     return Component(f"worker-{number}", command, directory=directory, environment=environment)

@@ -16,7 +16,7 @@ from lab.kube_client import Json, KubeClient
 from lab.nodes.node_object import node as node_object
 from lab.nodes.node_object import status as node_status
 from replace_etcd.models.record import Record
-from tests.robustness.judge import Listed, Look, Pod
+from tests.support.faults.judge import Listed, Look, Pod
 
 OWN = "replace-etcd/"
 FLAG = "--initial-cluster-state="

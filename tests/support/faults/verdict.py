@@ -12,8 +12,8 @@ from itertools import pairwise
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.robustness.explorer.observations import Observations, Sample
-from tests.robustness.judge import EXISTING, ON_DELETE, Story, judge
+from tests.support.faults.judge import EXISTING, ON_DELETE, Story, judge
+from tests.support.faults.observations import Observations, Sample
 
 
 @dataclass(frozen=True)

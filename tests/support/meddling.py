@@ -18,9 +18,9 @@ from replace_etcd.kubernetes.config_maps import names_in
 from replace_etcd.kubernetes.pod_template import is_ready
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Progress, ReplacementResult
-from tests.e2e.conftest import NAMESPACE, Scene, replaced
-from tests.lab.nodes.waiting import until
 from tests.support.afterwards import BLOCKING
+from tests.support.scene import NAMESPACE, Scene, replaced
+from tests.support.waiting import until
 
 Handle = WorkflowHandle[Any, ReplacementResult]
 NODE_OF_FAILED = "node-2"

@@ -2,7 +2,7 @@
 
 It plays the kubelets of many user clusters at once. A command acts whether its connection lives or not. What the
 utility Pod runs is run for real, by /bin/sh in a temporary directory; `etcdctl` is the model's
-(tests/robustness/etcdctl.py). A command that neither knows fails loudly with its text.
+(tests/support/faults/etcdctl.py). A command that neither knows fails loudly with its text.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from lab.history import restart_count
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from replace_etcd.etcd.at_once import END, in_one_command
-from tests.robustness import etcdctl
-from tests.robustness.etcdctl import Answer, UnknownCommand
-from tests.robustness.judge import Listed
-from tests.robustness.membership import Directory, Etcd, Refused, TimedOut
-from tests.robustness.proxy import NotRunning
-from tests.robustness.user_cluster import FAILED, UTILITY, flag_in, is_ready
+from tests.support.faults import etcdctl
+from tests.support.faults.etcdctl import Answer, UnknownCommand
+from tests.support.faults.judge import Listed
+from tests.support.faults.membership import Directory, Etcd, Refused, TimedOut
+from tests.support.faults.proxy import NotRunning
+from tests.support.faults.user_cluster import FAILED, UTILITY, flag_in, is_ready
 
 STDOUT, STDERR, STATUS = 1, 2, 3
 SETTLE, ELECTION = 0.5, 0.05

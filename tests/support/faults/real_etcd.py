@@ -23,12 +23,12 @@ from lab.fixture.names import REPLICAS
 from lab.nodes.tasks import cancelled
 from lab.processes import die_with_parent
 from replace_etcd.etcd.etcdctl import parse_members, parse_status
-from tests.robustness import ports
-from tests.robustness.etcdctl import Answer, Arguments, asked
-from tests.robustness.judge import Listed
-from tests.robustness.membership import client_url
-from tests.robustness.nodes import Cluster, Running
-from tests.robustness.user_cluster import FAILED, flag_in
+from tests.support.faults import ports
+from tests.support.faults.etcdctl import Answer, Arguments, asked
+from tests.support.faults.judge import Listed
+from tests.support.faults.membership import client_url
+from tests.support.faults.nodes import Cluster, Running
+from tests.support.faults.user_cluster import FAILED, flag_in
 
 WHOLE_WITHIN = 60.0
 POLL = 0.2

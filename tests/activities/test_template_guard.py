@@ -20,7 +20,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.record import template_guard
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from tests.activities.conftest import SETTINGS, Bench, without_services
+from tests.support.activity_bench import SETTINGS, Bench, without_services
 from tests.support.stored_record import give_to
 
 ROLLING: Patch = [{"op": "replace", "path": "/spec/updateStrategy", "value": {"type": "RollingUpdate"}}]

@@ -26,12 +26,12 @@ from lab.kubeconfig import read_kubeconfig
 from lab.pki import AdminPki, EtcdPki
 from lab.processes import Component
 from lab.temporal_server import TemporalServer, running_temporal
-from tests.robustness import user_cluster
-from tests.robustness.judge import Look
-from tests.robustness.nodes import C, Cluster, Disks, Nodes, all_ready
-from tests.robustness.proxy import Call, Proxy
-from tests.robustness.stage import FailedCluster
-from tests.robustness.user_cluster import FAILED
+from tests.support.faults import user_cluster
+from tests.support.faults.judge import Look
+from tests.support.faults.nodes import C, Cluster, Disks, Nodes, all_ready
+from tests.support.faults.proxy import Call, Proxy
+from tests.support.faults.stage import FailedCluster
+from tests.support.faults.user_cluster import FAILED
 from tests.support.own_audit import own_audit
 
 WITHIN = 180.0
@@ -184,12 +184,12 @@ def worker(
         **{f"REPLACE_ETCD_{name.upper()}": str(value) for name, value in settings.items()},
         "PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH")))),
     }
-    command = [sys.executable, "-m", "tests.robustness.worker_process", proxy.url]
+    command = [sys.executable, "-m", "tests.support.faults.worker_process", proxy.url]
     command += [*(["hurry"] if hurry else []), *([] if sandboxed else ["unsandboxed"])]
     return Component(queue, command, directory=directory, environment=environment)
 
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 
 
 @asynccontextmanager

@@ -1,0 +1,1 @@
+"""What the fault matrix, the explorer and the benchmarks run on, and their judge."""

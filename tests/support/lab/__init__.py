@@ -1,0 +1,1 @@
+"""For tests on the lab's control planes and nodes."""
