@@ -120,6 +120,15 @@ async def test_every_worker_says_the_same_also_after_a_restart(
         each for each in again.items() if of_replacements.match(each[0])
     ]
     assert named_metrics() <= {series.partition("{")[0] for series in ended}
+    assert by_step(ended, "execution_failed_total") == {"cordon_node": 1}
+    assert by_step(ended, "succeed_endtoend_latency_seconds_count")["preflight"] == 2
+    assert by_step(ended, "succeed_endtoend_latency_seconds_sum")["cordon_node"] > 0
+
+
+def by_step(metrics: dict[str, float], name: str) -> dict[str, float]:
+    """The values of one of the SDK's metrics of activities."""
+    series = re.compile(rf'temporal_activity_{name}{{.*activity_type="(\w+)"')
+    return {found[1]: value for each, value in metrics.items() if (found := series.match(each))}
 
 
 async def until_told(client: Client, script: Script, gauge: Gauge, value: str) -> Reading:
