@@ -19,6 +19,7 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 
 from benchmarks.models import Machine, Model, Spread, machine, save, spread
 from benchmarks.say import say
+from lab.fixture.names import METRICS_PORT
 from lab.fixture.user_cluster import spare_volume
 from lab.options import LabOptions
 from replace_etcd.cluster import VOLUME
@@ -31,8 +32,9 @@ from tests.support.scene import NAMESPACE, Scene, scene_of
 
 NODE, FAILED, SURVIVOR, ELSEWHERE = "node-2", "kube-etcd-1", "kube-etcd-0", "node-3"
 UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000")
-"""For hundreds of etcds on one machine."""
-MADE_AT_ONCE = 4
+CHEAP_PROBE = {"httpGet": {"path": "/health?serializable=true", "port": METRICS_PORT}, "timeoutSeconds": 10}
+"""For hundreds of etcds on one machine: the vendor's probe has each write all its metrics every 3 s."""
+MADE_AT_ONCE = 10
 FEWEST = 8
 """More than are replaced at once, and the two that lose their quorum."""
 WITHIN = 3600.0
@@ -74,7 +76,7 @@ async def _made(scene: Scene, number: int) -> list[AnotherUserCluster]:
 
     async def make(one: AnotherUserCluster) -> None:
         async with at_once:
-            await one.set_up(*UNHURRIED)
+            await one.set_up(*UNHURRIED, readinessProbe=CHEAP_PROBE)
             say(f"{one.namespace} serves")
 
     await asyncio.gather(*(make(one) for one in found))

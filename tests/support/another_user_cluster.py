@@ -31,8 +31,8 @@ class AnotherUserCluster:
         self.namespace = namespace
         self._cluster = cluster
 
-    async def set_up(self, *flags: str) -> None:
-        """Make it, with more flags for etcd, and write to it."""
+    async def set_up(self, *flags: str, **fields: Any) -> None:
+        """Make it, with more flags for etcd and other fields for its container, and write to it."""
         cluster, namespace = self._cluster, self.namespace
         if await cluster.get(NAMESPACE, namespace) is None:
             await cluster.create(NAMESPACE, {"metadata": {"name": namespace}})
@@ -52,8 +52,11 @@ class AnotherUserCluster:
         await cluster.create(PDB, disruption_budget("kube-etcd"), namespace)
         stateful_set = await self._found(STATEFUL_SET, SETTINGS.stateful_set, FIRST)
         await _until(self._are_bound)
-        stateful_set["spec"]["template"]["spec"]["containers"][0]["args"].extend(flags)
+        container = stateful_set["spec"]["template"]["spec"]["containers"][0]
+        container.update(fields, args=[*container["args"], *flags])
         await cluster.create(STATEFUL_SET, _copy(stateful_set), namespace)
+        for replica in REPLICAS:
+            await cluster.wait_for(POD, replica, namespace, is_ready, seconds=WITHIN)
         await _until(self.serves)
         await _until(self._has_written)
 
