@@ -1,4 +1,4 @@
-"""Before anything changes: all checks are made and reported together, and every identity is pinned. Read-only.
+"""Before anything changes: all checks are made and reported together, and every identity is pinned.
 
 A refusal is data (name, evidence, way out). All refusals are collected before any is shown, so that a person can fix
 them in one go (docs/contract.md, Order, 1).
@@ -23,12 +23,13 @@ from replace_etcd.preflight.state import (
     Findings,
     PreflightState,
 )
+from replace_etcd.preflight.utility_image import check_utility_image
 from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
 
 class PreflightActivities:
-    """The step that only reads."""
+    """The step that changes nothing: all that it creates is a Pod that tries an image, and it deletes that again."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -55,5 +56,6 @@ class PreflightActivities:
         pins = None if findings.refused else pins_of(state)
         if pins is not None and not state.joins_only:
             await check_admission(state, pins)
+            await check_utility_image(state, pins)
             pins = None if findings.refused else pins
         return Preflighted(plan=plan_of(state, pins), note=summary(findings.checks))

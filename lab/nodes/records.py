@@ -91,6 +91,7 @@ class ContainerRecord:
             self.restarts += 1
         self.last = self.finished or self.last
         self.container_id = f"lab://{uuid.uuid4().hex}"
+        self.waiting = self.waiting_message = ""
         self._finish(Terminated(128, "StartError", moment, moment, self.container_id, message))
 
     def _finish(self, terminated: Terminated) -> None:

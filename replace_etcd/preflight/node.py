@@ -15,7 +15,6 @@ from replace_etcd.preflight.objects import find_certificates
 from replace_etcd.preflight.placement import check_readiness, look_elsewhere
 from replace_etcd.preflight.resume import is_half_done
 from replace_etcd.preflight.state import PreflightState, is_transient, run_check
-from replace_etcd.preflight.utility_image import check_utility_image
 
 
 async def check_node(state: PreflightState) -> None:
@@ -130,7 +129,6 @@ async def check_admission(state: PreflightState, pins: Pins) -> None:
     """Check with a dry run whether quotas, policies and webhooks admit the utility Pod."""
     manifest = utility_pod(pins, state.tools.settings, "dry-run", 0)
     name = "admission of the utility Pod"
-    check_utility_image(state, pins.utility_image)
     try:
         await state.tools.cluster.create(POD, manifest, state.namespace, dry_run=True)
     except Conflict:

@@ -7,13 +7,21 @@ user.
 
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import POD, AdminCluster, Object
+from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.known_shapes import KUBECEPTION, recognise
+from replace_etcd.kubernetes.trial_pod import NOT_PULLED, TOOLS, is_trial, result_of, trial_pod, why_failed
 from replace_etcd.kubernetes.utility_pod import where_to_copy
+from replace_etcd.models.plan import Pins
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
+from replace_etcd.step import report_progress
 
 ROOT = 0
+NAME = "image of the utility Pod"
+TRIAL_SECONDS = 40.0
+"""A container runtime waits 30 s for a registry that does not answer."""
+ANOTHER_IMAGE = f"set REPLACE_ETCD_UTILITY_IMAGE to an image with {', '.join(TOOLS)} that runs as etcd's user"
 
 
 def utility_image_pins(state: PreflightState) -> dict[str, Any]:
@@ -37,14 +45,54 @@ def security_contexts(of_pod: Object, container: Object) -> dict[str, Object]:
     return {"pod": of_pod, "container": own}
 
 
-def check_utility_image(state: PreflightState, image: str) -> None:
-    """Look for the public image on the node: a cluster without access to its registry needs a copy."""
-    name = "image of the utility Pod"
-    if image != PUBLIC_UTILITY_IMAGE:
+async def check_utility_image(state: PreflightState, pins: Pins) -> None:
+    """Try the image on the utility Pod's node; not for a plan, which creates nothing, nor once steps have run."""
+    if not pins.utility_image:
         return
-    images = (state.node.get("status") or {}).get("images") or []
+    has_node = pins.node_ready or pins.utility_node
+    if has_node and not (state.request.dry_run or state.record or pins.is_removed):
+        await _try_image(state, pins)
+    elif pins.utility_image == PUBLIC_UTILITY_IMAGE:
+        _look_for_image(state, pins.utility_image)
+
+
+def _look_for_image(state: PreflightState, image: str) -> None:
+    node, images = state.node["metadata"]["name"], (state.node.get("status") or {}).get("images") or []
     if any(image in (each.get("names") or []) for each in images):
-        state.findings.ok(name, f"{image} is on {state.node['metadata']['name']}")
+        state.findings.ok(NAME, f"{image} is on {node}")
+    else:
+        then = "a start tries it" if state.request.dry_run else "it is pulled when the Pod starts"
+        state.findings.warn(NAME, f"{node} does not list {image}; {then}", where_to_copy(image))
+
+
+async def _try_image(state: PreflightState, pins: Pins) -> None:
+    """A trial without a result refuses nothing: the utility Pod itself starts while there is a way back."""
+    image = pins.utility_image
+    tried = f"{image} on {pins.utility_node or pins.node}"
+    try:
+        result = await _run_trial(state.tools.cluster, trial_pod(pins, state.tools.settings))
+    except ReplacementError as error:
+        state.findings.warn(NAME, f"the trial of {tried} has no result: {error}", where_to_copy(image))
         return
-    evidence = f"{image} is pulled when the Pod starts, which is before the member is removed"
-    state.findings.warn(name, evidence, where_to_copy(image))
+    if result.get("exitCode") == 0:
+        state.findings.ok(NAME, f"{tried} starts, and has the tools")
+    else:
+        way_out = where_to_copy(image) if result.get("reason") in NOT_PULLED else ANOTHER_IMAGE
+        state.findings.refuse(NAME, f"{tried}: {why_failed(result)}", way_out)
+
+
+async def _run_trial(cluster: AdminCluster, manifest: Object) -> Object:
+    """Return the result of the Pod, and delete it; one that a killed worker has left is deleted first."""
+    name, namespace = manifest["metadata"]["name"], manifest["metadata"]["namespace"]
+    left = await cluster.get(POD, name, namespace)
+    if left is not None and is_trial(left):
+        await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)
+    pod = await cluster.create(POD, manifest, namespace)
+    try:
+        report_progress(f"trying the image of the utility Pod in pod {name}")
+        ended = await cluster.wait_for(
+            POD, name, namespace, lambda found: bool(result_of(found)), seconds=TRIAL_SECONDS, after=pod
+        )
+    finally:
+        await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"], grace=0)
+    return result_of(ended)

@@ -129,13 +129,14 @@ def test_the_image_of_the_settings_comes_before_the_public_one(
         assert utility_image_pins(state) == {}
 
 
-def test_a_cluster_that_cannot_pull_the_image_is_told_what_to_copy() -> None:
-    state = PreflightState(ScriptedEtcd().tools(), REQUEST, Findings())
+async def test_a_cluster_that_cannot_pull_the_image_is_told_what_to_copy() -> None:
+    state = PreflightState(ScriptedEtcd().tools(), REQUEST.model_copy(update={"dry_run": True}), Findings())
+    public = PINS.model_copy(update={"utility_image": PUBLIC_UTILITY_IMAGE})
     state.node = {"metadata": {"name": "node-2"}, "status": {"images": []}}
-    check_utility_image(state, PUBLIC_UTILITY_IMAGE)
+    await check_utility_image(state, public)
     state.node["status"]["images"] = [{"names": [PUBLIC_UTILITY_IMAGE]}]
-    check_utility_image(state, PUBLIC_UTILITY_IMAGE)
-    check_utility_image(state, "")
+    await check_utility_image(state, public)
+    await check_utility_image(state, PINS)
     warning, there = state.findings.checks
     assert (warning.verdict, there.verdict) == (Verdict.WARN, Verdict.OK)
     assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.way_out

@@ -1,0 +1,59 @@
+"""A start tries the image of the utility Pod in its preflight, on the node that will need it."""
+
+import pytest
+
+from lab.fixture import facts_of
+from lab.options import LabOptions
+from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.trial_pod import trial_pod
+from replace_etcd.preflight import utility_image
+from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
+from tests.support.preflight_in_lab import looking
+from tests.support.scene import NAMESPACE
+
+NOT_PULLED = "registry.example/etcd:missing"
+REFUSED = {
+    NOT_PULLED: ("ImagePullBackOff: Back-off pulling", f"copy {NOT_PULLED} into a registry"),
+    "quay.io/coreos/etcd:v3.6.0": ("StartError", "set REPLACE_ETCD_UTILITY_IMAGE to an image with sh, mv"),
+    "registry.k8s.io/etcd:3.5.21-0": ("it has no mv", "set REPLACE_ETCD_UTILITY_IMAGE"),
+}
+
+
+@pytest.mark.needs("minutes")
+async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeypatch):
+    options = LabOptions(shape="kcp")
+    async with looking(options) as look:
+
+        async def pods():
+            return {pod["metadata"]["name"] for pod in await look.cluster.find(POD, NAMESPACE)}
+
+        async def tried(image, **fields):
+            plan = await look.plan({"utility_image": image}, **fields)
+            (check,) = [each for each in plan.checks if each.name == utility_image.NAME]
+            assert (plan.pins is None) == (check.verdict == "refuse")
+            return check
+
+        await look.lab.destroy(facts_of(options).replicas(3)[1], "corrupt-wal")
+        before = await pods()
+        for image, (evidence, way_out) in REFUSED.items():
+            check = await tried(image)
+            assert check.verdict == "refuse", check.evidence
+            assert evidence in check.evidence
+            assert way_out in check.way_out
+            assert await pods() == before
+        assert "a start tries it" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
+
+        pins = (await look.plan({"utility_image": NOT_PULLED}, dry_run=True)).pins
+        left_by_a_killed_worker = trial_pod(pins, Settings())
+        await look.cluster.create(POD, left_by_a_killed_worker, NAMESPACE)
+        assert (await tried(PUBLIC_UTILITY_IMAGE)).verdict == "ok"
+        assert await pods() == before
+
+        monkeypatch.setattr(utility_image, "TRIAL_SECONDS", 0)
+        slow = await tried(PUBLIC_UTILITY_IMAGE)
+        assert (slow.verdict, await pods()) == ("warn", before)
+
+        of_somebody_else = left_by_a_killed_worker | {"metadata": {"name": "etcd-utility-trial"}}
+        await look.cluster.create(POD, of_somebody_else, NAMESPACE)
+        assert "already exists" in (await tried(PUBLIC_UTILITY_IMAGE)).evidence
+        assert await pods() == before | {"etcd-utility-trial"}
