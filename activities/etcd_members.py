@@ -4,7 +4,6 @@ Everything is decided by member lists that all survivors confirm, before and aft
 the text of an error. `remove_member` is the point of no return.
 """
 
-import asyncio
 from functools import partial
 
 from temporalio import activity
@@ -24,17 +23,17 @@ from replace_etcd.etcd import removal
 from replace_etcd.etcd.answers import Answer, answer_of
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.joining import (
+    add_until_listed,
     naming_the_obstacle,
     promote,
     serving_members,
-    successor_of,
     wait_for_image,
 )
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors
 from replace_etcd.gather import gather
-from replace_etcd.kubernetes.cordon import keep_cordoned, release_node
+from replace_etcd.kubernetes.cordon import release_node
 from replace_etcd.kubernetes.flag_copy import keep_copy
 from replace_etcd.kubernetes.pod_template import is_ready
 from replace_etcd.kubernetes.stateful_set import flag_in_pod, stateful_set_name
@@ -56,9 +55,6 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import edit_is_undone, guarded_edit
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 from replace_etcd.toolbox import Toolbox
-
-POLL_SECONDS = 0.2
-ADD_SECONDS = 60.0
 
 
 class EtcdMemberActivities:
@@ -255,32 +251,14 @@ class EtcdMemberActivities:
 
     @step(attempt=120, total=900)
     async def add_member(self, order: Order) -> MemberAdded:
-        """Add the member under its name's peer URLs; one that is listed and not started is ours, from a retry.
-
-        etcd refuses for some seconds after a removal, until every peer has been connected for 5 s: tried again.
-        """
+        """Add the member under its name's peer URLs; one that is listed and not started is ours, from a retry."""
         if order.pins.joins_by_itself:
             return await self._wait_for_image(order)
         pins = order.pins
-        learner = ["--learner"] if pins.join_as_learner else []
-        command = ["member", "add", pins.member_name, f"--peer-urls={','.join(pins.peer_urls)}", *learner]
-        async with (
-            fenced(self._tools, order) as attempt,
-            guarded_edit(self._tools, attempt, pins),
-            asyncio.timeout(ADD_SECONDS),
-        ):
-            while True:
-                members = await self._survivors.members(pins)
-                if added := successor_of(members, pins):
-                    await attempt.write_down(new_member_id=added.id)
-                    kind = "learner" if added.learner else "voter"
-                    return MemberAdded(member_id=added.id, members=members, note=f"{added.id}, {kind}")
-                await keep_cordoned(self._tools, attempt, pins)
-                await attempt.check_before_change()
-                answer = await self._etcd.run_in_any(pins, command)
-                if answer.exit_code != 0:
-                    report_progress(f"etcd does not take the new member yet: {answer.stderr.strip()[-200:]}")
-                    await asyncio.sleep(POLL_SECONDS)
+        async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
+            added = await add_until_listed(self._tools, self._survivors, attempt, pins)
+            await attempt.write_down(new_member_id=added.member_id)
+        return added
 
     async def _wait_for_image(self, order: Order) -> MemberAdded:
         """Let the pod start on its empty directory, and wait until its image has added it; never add it ourselves."""

@@ -98,13 +98,14 @@ class EtcdClient:
             place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
         )
 
-    async def run_in_any(self, pins: Pins, arguments: list[str]) -> CommandResult:
+    async def run_in_any(self, pins: Pins, arguments: list[str], *, turn: int = 0) -> CommandResult:
         """Run in the first survivor that takes the command; only one that never started is tried elsewhere.
 
-        `NotSent` where one of them was not even asked: a retry may ask it.
+        Each `turn` begins with the next survivor. `NotSent` where one of them was not even asked: a retry may ask it.
         """
         refused: list[NotStarted] = []
-        for survivor in pins.survivors:
+        first = turn % len(pins.survivors)
+        for survivor in pins.survivors[first:] + pins.survivors[:first]:
             try:
                 return await self.run(pins, survivor.pod, arguments)
             except NotStarted as error:

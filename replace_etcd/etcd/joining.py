@@ -1,13 +1,16 @@
 """The new member on its way to being a voter: listed, started, in sync, promoted, serving."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 
 from replace_etcd.cluster import POD, Object
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed, RecordGone
+from replace_etcd.errors import NoProgress, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
+from replace_etcd.etcd.answers import words_of
 from replace_etcd.etcd.etcdctl import MemberStatus, same_member
 from replace_etcd.etcd.progress import PASSING, Progress, wait_until
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.gather import gather
+from replace_etcd.kubernetes.cordon import keep_cordoned
 from replace_etcd.kubernetes.missing_pod import way_to_create, why_missing
 from replace_etcd.kubernetes.patches import ChangePermit
 from replace_etcd.kubernetes.pod_template import container_index
@@ -17,6 +20,8 @@ from replace_etcd.models.plan import Member, Pins
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
+POLL_SECONDS = 0.2
+ADD_SECONDS = 60.0
 IMAGE_SECONDS = 90.0
 ENDED_BY_ITSELF = 1
 """Exit code of etcd after an error. A probe's SIGTERM leads to 0, or to 2 while etcd starts; SIGKILL to 137."""
@@ -30,6 +35,38 @@ def successor_of(members: list[Member], pins: Pins) -> Member | None:
                 raise PreconditionFailed(f"member {pins.member_id} is still listed")
             return member
     return None
+
+
+async def add_until_listed(
+    tools: Toolbox, survivors: Survivors, permit: ChangePermit, pins: Pins
+) -> MemberAdded:
+    """Add the member until every survivor lists it; `OutcomeUnknown`, with etcd's last answer, if that takes too long.
+
+    A member refuses unless it has been connected to every other one for 5 s, as right after a removal. That is its own
+    view, so the survivors are asked in turn.
+    """
+    learner = ["--learner"] if pins.join_as_learner else []
+    command = ["member", "add", pins.member_name, f"--peer-urls={','.join(pins.peer_urls)}", *learner]
+    refusals, said = 0, "the survivors do not list it"
+    try:
+        async with asyncio.timeout(ADD_SECONDS):
+            while True:
+                members = await survivors.members(pins)
+                if added := successor_of(members, pins):
+                    kind = "learner" if added.learner else "voter"
+                    return MemberAdded(member_id=added.id, members=members, note=f"{added.id}, {kind}")
+                await keep_cordoned(tools, permit, pins)
+                await permit.check_before_change()
+                answer = await survivors.run_in_any(pins, command, turn=refusals)
+                if answer.exit_code != 0:
+                    refusals, said = refusals + 1, words_of(answer.stderr)
+                    report_progress(f"etcd does not accept the new member yet: {said}")
+                    await asyncio.sleep(POLL_SECONDS)
+    except TimeoutError:
+        raise OutcomeUnknown(
+            f"etcd has not added {pins.member_name} within {ADD_SECONDS:.0f} s: {said};"
+            " check that all other members run and reach each other"
+        ) from None
 
 
 async def wait_for_image(tools: Toolbox, survivors: Survivors, pins: Pins) -> MemberAdded:
