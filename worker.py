@@ -1,6 +1,7 @@
 """The composition root: settings -> clients -> activities -> Worker. Run it with `python worker.py`."""
 
 import asyncio
+import gc
 import os
 import resource
 import signal
@@ -210,6 +211,7 @@ def main() -> int:
         return 2
     logs.configure(settings.log_format)
     _allow_open_files()
+    gc.freeze()  # what was imported stays, and need not be searched for garbage again and again
     try:
         with suppress(KeyboardInterrupt), _traces(settings) as traces:
             asyncio.run(run(settings, traces))

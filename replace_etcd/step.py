@@ -101,6 +101,8 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
     token = _progress.set(progress)
 
     async def beat() -> None:
+        if activity.info().attempt == 1:  # most steps end before, and each heartbeat is a write for Temporal
+            await asyncio.sleep(HEARTBEAT_SECONDS)
         while True:
             activity.heartbeat(progress[0])
             await asyncio.sleep(HEARTBEAT_SECONDS)

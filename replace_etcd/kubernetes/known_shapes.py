@@ -142,8 +142,8 @@ def _signs(shape: KnownShape, stateful_set: Object, container: Object) -> Iterat
 def _command(shape: KnownShape, container: Object) -> str:
     if not shape.command:
         return ""
-    found = re.search(rf"\S*(?<!/){re.escape(shape.command)}\S*", " ".join(arguments(container)))
-    return found[0] if found else ""
+    in_a_path = re.compile(rf"(?<!/){re.escape(shape.command)}")
+    return next(filter(in_a_path.search, " ".join(arguments(container)).split()), "")
 
 
 def _labels(metadata: Object) -> Object:

@@ -6,7 +6,9 @@ name that is looked up again can mean another object (docs/contract.md, Etcd rul
 
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Any, Self
+from typing import Annotated, Any, Self, TypeVar
+
+from pydantic import Field
 
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.phase import Phase
@@ -15,6 +17,9 @@ NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
 """The way out of the check that refuses on a healthy cluster."""
 REPLICA_RECOMMENDED = "recommended: --drain replica"
 """In the evidence of a plan that would drain the whole node."""
+T = TypeVar("T")
+IfSet = Annotated[T, Field(exclude_if=lambda value: not value)]
+"""Left out of the JSON while it is empty, since every order has the pins. Not for a released field."""
 
 
 class Verdict(StrEnum):
@@ -92,10 +97,10 @@ class EtcdctlAccess(Message):
     cacert: str = ""
     cert: str = ""
     key: str = ""
-    clear: list[str] = []
-    by_shell: bool = False
-    already_set: list[str] = []
-    logs_in_as_root: bool = False
+    clear: IfSet[list[str]] = []
+    by_shell: IfSet[bool] = False
+    already_set: IfSet[list[str]] = []
+    logs_in_as_root: IfSet[bool] = False
 
     def endpoint_in(self, pod: str) -> str:
         """Return the endpoint of a pod's own member."""
@@ -143,13 +148,13 @@ class Pins(Message):
     was_leader: bool = False
     etcd_version: str
     join_as_learner: bool
-    joins_by_itself: bool = False
-    is_reconciled: bool = False
+    joins_by_itself: IfSet[bool] = False
+    is_reconciled: IfSet[bool] = False
     survivors: list[Survivor]
-    service_to_widen: str = ""
+    service_to_widen: IfSet[str] = ""
     stateful_set_uid: str
     container: str
-    etcdctl: EtcdctlAccess | None = None
+    etcdctl: IfSet[EtcdctlAccess | None] = None
     flag: FlagPlace
     update_strategy: dict[str, Any]
     template_digest: str = ""
@@ -158,31 +163,31 @@ class Pins(Message):
     claim_uid: str
     claim_is_exclusive: bool = False
     certificates_secret: str
-    certificate_volumes: list[dict[str, Any]] = []
-    unread_certificates: list[str] = []
-    certificates_needed_for: timedelta = timedelta(0)
-    client_secret: str = ""
-    client_password_key: str = ""
-    client_endpoint: str = ""
+    certificate_volumes: IfSet[list[dict[str, Any]]] = []
+    unread_certificates: IfSet[list[str]] = []
+    certificates_needed_for: IfSet[timedelta] = timedelta(0)
+    client_secret: IfSet[str] = ""
+    client_password_key: IfSet[str] = ""
+    client_endpoint: IfSet[str] = ""
     data_path: str
-    log_path: str = ""
+    log_path: IfSet[str] = ""
     node: str
     node_uid: str
     node_hostname: str
     tolerations: list[dict[str, Any]] = []
     pull_secrets: list[dict[str, Any]] = []
-    utility_image: str = ""
-    security_contexts: dict[str, dict[str, Any]] = {}
+    utility_image: IfSet[str] = ""
+    security_contexts: IfSet[dict[str, dict[str, Any]]] = {}
     node_ready: bool = True
     node_lease: str = ""
     volume_can_move: bool = False
-    volume_to_leave: str = ""
-    utility_node: str = ""
+    volume_to_leave: IfSet[str] = ""
+    utility_node: IfSet[str] = ""
     cordon_is_ours: bool = False
     stray_utility_uid: str | None = None
     is_removed: bool = False
-    added_member_id: str = ""
-    in_its_turn: bool = False
+    added_member_id: IfSet[str] = ""
+    in_its_turn: IfSet[bool] = False
     pdb: str
     pdb_uid: str | None
     pdb_mode: str

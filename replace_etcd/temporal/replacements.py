@@ -242,6 +242,7 @@ async def attempt(described: WorkflowExecutionDescription, progress: Progress | 
         if progress is not None and pending.activity_type.name == progress.current:
             has_begun = pending.HasField("last_started_time")
             has_heartbeat = pending.HasField("last_heartbeat_time")
+            heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
             text = await _heartbeat_text(described, pending.heartbeat_details) if has_begun else NOT_BEGUN
             if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
                 text = NEXT_ATTEMPT
@@ -249,7 +250,7 @@ async def attempt(described: WorkflowExecutionDescription, progress: Progress | 
                 max(1, pending.attempt),
                 await _failure_text(described, pending.last_failure),
                 "" if text == progress.current else text,  # by default a heartbeat has the name of the step
-                pending.last_heartbeat_time.ToDatetime(UTC) if has_heartbeat else None,
+                heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
             )
     return None
 
