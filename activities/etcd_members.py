@@ -172,11 +172,11 @@ class EtcdMemberActivities:
                 raise
             raise RemovalDidNotStart(str(error)) from error
         except (OutcomeUnknown, Unreachable) as error:
-            report_progress(f"the end of the removal was not seen: {error}")
+            report_progress(f"member remove gave no answer: {error}")
 
     @step(attempt=90, total=900)
     async def disarm_alarm_of_removed_member(self, order: Order) -> Done:
-        """Disarm what the removed member had raised, or writes stay refused; done where no alarm stands.
+        """Disarm what the removed member had raised, or writes stay refused; done where no alarm is active.
 
         `etcdctl alarm disarm` disarms every alarm: so only where all of them are of members that are listed no more.
         """
@@ -187,9 +187,9 @@ class EtcdMemberActivities:
             # Asked last: an alarm that comes now is not to go with the others.
             alarms = await self._survivors.alarms(pins)
             if not alarms:
-                return Done(note="no alarm stands")
+                return Done(note="no alarm is active")
             if not all(alarm.is_left_behind(listed) for alarm in alarms):
-                raise PreconditionFailed(f"alarms of other members stand: {', '.join(map(str, alarms))}")
+                raise PreconditionFailed(f"other members have active alarms: {', '.join(map(str, alarms))}")
             output_of("etcdctl alarm disarm", await self._etcd.run_in_any(pins, ["alarm", "disarm"]))
         return Done(note=str(alarms[0]))
 
@@ -239,7 +239,7 @@ class EtcdMemberActivities:
         else:
             became = SentRemoval.LOST if listed else SentRemoval.APPLIED
         way_back, removed = became is SentRemoval.LOST, became is SentRemoval.APPLIED
-        note = f"{'a' if way_back else 'no'} way back; {'the' if record else 'no'} record"
+        note = f"{'a' if way_back else 'no'} rollback is possible; there is {'a' if record else 'no'} record"
         return Recalled(pins=pins, way_back=way_back, furthest=Phase.REMOVING, is_removed=removed, note=note)
 
     async def _what_became_of_removal(self, pins: Pins) -> SentRemoval:

@@ -101,10 +101,10 @@ class RestartActivities:
 
     async def _replace(self, attempt: Attempt, pins: Pins, stateful_set: Object) -> Left:
         if not _makes_pod(stateful_set, pins):
-            return Left(note="nothing to do: nothing would bring the pod back")
+            return Left(note="nothing to do: the StatefulSet would not re-create the pod")
         pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
         if pod is not None and flag_in_pod(pod, pins) != pins.flag.existing:
-            return Left(note="the pod carries the flag that it had")
+            return Left(note="the pod has the original flag")
         if (flag := flag_of(stateful_set, pins)) != pins.flag.original:
             why = f"{pins.replica} is not replaced: its successor would carry {flag}, which somebody else has set"
             return Left(note=why, left=[why])
@@ -120,7 +120,9 @@ class RestartActivities:
                 grace=self._tools.settings.eviction_grace_seconds,
             )
         if await self._claim_is_going(pins):
-            return Left(note=f"no pod is made while {pins.claim} is being deleted; the next one is as before")
+            return Left(
+                note=f"no pod is made while {pins.claim} is being deleted; the next one has the original flag"
+            )
         return await self._until_replaced(pins)
 
     async def _until_replaced(self, pins: Pins) -> Left:
@@ -137,10 +139,8 @@ class RestartActivities:
             pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
             if pod is not None and "deletionTimestamp" not in pod["metadata"]:
                 raise
-            return Left(
-                note="none has come in its place yet; the one that does will have the flag that it had"
-            )
-        return Left(note="re-created with the flag that it had")
+            return Left(note="the pod is not re-created yet; it will have the original flag")
+        return Left(note="re-created with the original flag")
 
     async def _restart_if_it_costs_nothing(
         self, attempt: Attempt, pins: Pins, pod: Object, stateful_set: Object
@@ -158,7 +158,7 @@ class RestartActivities:
             )
             return Left(note=why, left=[why])
         await self._restart(attempt, pins, pod, voters)
-        return Left(note=f"{pins.replica} served again: restarted with the flag that it had")
+        return Left(note=f"{pins.replica} served again: restarted with the original flag")
 
     async def _claim_is_going(self, pins: Pins) -> bool:
         """Its volume is held by the utility Pod, which is to go after this: to wait for a pod would be for ever."""
@@ -211,7 +211,7 @@ class RestartActivities:
         """A leader that ends costs an election and a gap in the writes; a leader that was asked to go does not."""
         mine = voters.get(name)
         if mine is None:
-            raise NotYet(f"{name} is none of the {len(voters)} healthy voters")
+            raise NotYet(f"{name} is not among the {len(voters)} healthy voters")
         if mine.leader_id != mine.member_id:
             return
         follower = next(status for other, status in voters.items() if other != name)

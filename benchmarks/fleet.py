@@ -1,7 +1,7 @@
 """A fleet: many user clusters at once by one worker, as when a node dies that one member of each was on.
 
 The API server is the simulated one and every request is real HTTP; etcd is the model that the fault matrix uses
-(tests/robustness), so that hundreds fit on one machine, and real where a size says so (`10real`). Worker, Temporal, API
+(tests/support/faults), so that hundreds fit, and real where a size says so (`10real`). Worker, Temporal, API
 server, and this process, which plays every kubelet, share the machine: what is measured is a lower bound of what a
 worker does on its own cores.
 """

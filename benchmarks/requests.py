@@ -1,6 +1,6 @@
 """What one replacement asks of the API server, step by step: counts, which no load of the machine changes.
 
-The room of the fault matrix plays it (tests/robustness), where the requests of each activity carry its name.
+The room of the fault matrix plays it (tests/support/faults), where the requests of each activity carry its name.
 """
 
 from __future__ import annotations

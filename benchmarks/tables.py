@@ -143,7 +143,7 @@ def waits(result: Replacements, walks: Sequence[Walk]) -> str:
             found.setdefault(name, []).append(seconds)
     rows = [[name, shown(spread(seconds))] for name, seconds in found.items()]
     total = spread(sum(unavoidable(result, walk).values()) for walk in walks)
-    return table(["(c) cannot but wait for", "s"], [*rows, ["together", shown(total)]])
+    return table(["(c) has to wait for", "s"], [*rows, ["together", shown(total)]])
 
 
 def steps(result: Requests, walks: Sequence[Walk]) -> str:

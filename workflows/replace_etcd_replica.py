@@ -360,7 +360,9 @@ class ReplaceEtcdReplica:
         steps, seen_at = self._steps, None
         if self._deletes_budget(pins) and not steps.removal.is_removed:
             seen = await steps.run(
-                Node.watch_failed_member, f"see {pins.replica} fail still", silent_since=self._silent_since
+                Node.watch_failed_member,
+                f"check that {pins.replica} still fails",
+                silent_since=self._silent_since,
             )
             deleted = await steps.run(
                 Budget.delete_pod_disruption_budget,
@@ -371,7 +373,7 @@ class ReplaceEtcdReplica:
             seen_at = deleted.seen_to_fail_at or seen.finished_at
         await steps.run(
             Node.evict_failed_pod,
-            f"evict {pins.replica} from {pins.node}, once seen to fail still",
+            f"evict {pins.replica} from {pins.node}, if it still fails",
             silent_since=self._silent_since,
             seen_to_fail_at=seen_at,
         )
@@ -566,4 +568,4 @@ def _nothing_changed() -> str:
     info = workflow.info()
     if info.run_id == info.first_execution_run_id:
         return "nothing was changed"
-    return "this run changed nothing; what the record says, if there is one, still holds"
+    return "this run changed nothing; changes of the earlier run are in its record, if it has one"

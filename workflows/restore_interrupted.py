@@ -74,7 +74,7 @@ class RestoreInterruptedReplacement:
             try:
                 await workflow.wait([work])
             except asyncio.CancelledError:
-                workflow.logger.warning("a cancel does not stop what puts things back")
+                workflow.logger.warning("a restoration cannot be cancelled")
         return work.result()
 
     async def _work(self, request: RestoreRequest) -> RestoreResult:
@@ -173,7 +173,7 @@ class RestoreInterruptedReplacement:
             return f"{ended}; {steps.how_much_is_back}"
         removed = settled.is_removed
         stays = what_stays(taken.furthest, taken.pins, removed=removed)
-        reason = f"{ended}; {stays}; the next start goes on from there"
+        reason = f"{ended}; {stays}; the next start continues from there"
         return await self._rest(reason, removed=removed)
 
     async def _settled(self, taken: TakenOver) -> RemovalSettled:
@@ -229,4 +229,4 @@ def _words(request: RestoreRequest) -> str | None:
     """Why the record may be taken, and who says so; None where nobody does."""
     if request.take_over is None:
         return None
-    return f"{request.take_over} ({request.requested_by or 'nobody signed'})"
+    return f"{request.take_over} ({request.requested_by or 'no name given'})"

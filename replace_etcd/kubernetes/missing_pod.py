@@ -25,7 +25,7 @@ async def why_missing(cluster: AdminCluster, namespace: str, pod: str) -> str:
         events = []
     about_it = [event for event in events if pod in event["message"].partition(FAILED)[0].split()]
     if not about_it:
-        return f"{pod} has no pod, and this says why: kubectl -n {namespace} describe statefulset {name}"
+        return f"{pod} has no pod; for the reason, run: kubectl -n {namespace} describe statefulset {name}"
     newest = max(about_it, key=_time)
     said = newest["message"].partition(FAILED)[2]
     return f"{pod} has no pod: StatefulSet {name} could not create it at {_time(newest)}: {said}"

@@ -48,7 +48,7 @@ WAYS_OUT = (
     ("executable file not found", "the image of the etcd container needs etcdctl on its PATH"),
 )
 OTHERWISE = (
-    "mend what the message names, then start again; if those members are down as well, see docs/restore.md"
+    "fix the cause in this message, then start again; if those members are down as well, see docs/restore.md"
 )
 
 

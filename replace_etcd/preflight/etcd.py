@@ -78,8 +78,8 @@ async def check_etcd(state: PreflightState) -> None:
 
 async def _enough_answer(state: PreflightState, health: ClusterHealth, held: list[str]) -> bool:
     if held:
-        evidence = f"{', '.join(held)} lists the members and gives no status: its database is held"
-        way_out = "wait until it has ended (the maintenance pod starts them, one member at a time), or its disk answers"
+        evidence = f"{', '.join(held)} lists the members and gives no status: its database is locked"
+        way_out = "wait until its defragmentation has ended; if none is running, check its disk"
         state.findings.refuse("defragmentation", evidence, way_out, fatal=True)
         return False
     state.findings.ok("defragmentation", "every member that lists the members gives its status, too")

@@ -105,11 +105,9 @@ def _one_at_a_time(state: PreflightState, failed: list[Member]) -> str:
 def _has_peer_url(state: PreflightState) -> bool:
     if state.failed_member.peer_urls:
         return True
-    evidence = (
-        f"nothing tells the peer URL of {state.replica}: neither its template nor the other members' URLs"
-    )
+    evidence = f"the peer URL of {state.replica} cannot be derived from its template or the other members"
     command = command_for_people(state, ["member", "add", state.failed_member.name, "--peer-urls=URL"])
-    way_out = f"add the member with its URL, then start again, and the run goes on from there: {command}"
+    way_out = f"add the member with its URL, then start again, and the run continues from there: {command}"
     state.findings.refuse("peer URL", evidence, way_out, fatal=True)
     return False
 
@@ -123,7 +121,7 @@ def _nothing_to_replace(state: PreflightState) -> str:
         if record.run_id == state.run_id:
             return f"it has recovered; to put everything back: `resolve` with `abandon`, then {take_over}"
         if record.outcome is not None:
-            return f"it has recovered; what the earlier run has left goes back with: {take_over}"
+            return f"it has recovered; undo the changes of the earlier run with: {take_over}"
         return "it has recovered; RestoreInterruptedReplacement puts back what the earlier run has left"
     return NOTHING_TO_REPLACE
 

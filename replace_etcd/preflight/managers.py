@@ -29,7 +29,7 @@ def check_managers(state: PreflightState) -> None:
         state.findings.refuse(NAME, _listed(controllers), way_out)
     elif applying:
         tools = " and ".join(sorted({owner.manager for owner in applying}))
-        way_out = f"let nobody run {tools} for this StatefulSet until the end: it would overwrite the edit"
+        way_out = f"do not run {tools} for this StatefulSet until the end: it would overwrite the edit"
         state.findings.warn(NAME, _listed(applying), way_out)
     elif recent := _recent(state, others):
         way_out = "if that is a controller, pause it: it could revert the edit, and the run would roll back"

@@ -53,7 +53,7 @@ EVERYWHERE = "every.namespace"
 """No namespace can have this name, nor a RoleBinding be in it: what holds there, a ClusterRoleBinding grants."""
 CONNECTIONS = 4  # a question takes less time than the TLS handshake of another connection
 GRANT = "grant them to the worker's identity: deploy/kubernetes/rbac.yaml has them all"
-GRANT_READING = f"some traps for the new member are only warned of without them: {GRANT}"
+GRANT_READING = f"without them, some checks of the new member can only warn: {GRANT}"
 FOR_PEOPLE = "without them no Events are written, or none are quoted where a pod cannot be created"
 GRANT_NAMES = f"objects whose names are not known are not found without them: {GRANT}"
 GRANT_LIST = "grant list of configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"

@@ -16,7 +16,7 @@ from replace_etcd.preflight.state import PreflightState
 from replace_etcd.snapshot.on_worker import worker_side
 
 REFUSED_BY_ETCD = re.compile(r"permission denied|auth|user name", re.IGNORECASE)
-NO_ANSWER = "see why the members that answer their status do not answer this, then start again"
+NO_ANSWER = "find out why these members report their status but fail this command, then start again"
 
 
 def check_statuses(state: PreflightState) -> None:
@@ -56,7 +56,7 @@ def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
         state.findings.warn("alarm of the failed member", evidence)
         if state.resume is not None and state.is_removed:
             state.resume = state.resume.model_copy(update={"alarm_stands": True})
-    way_out = "mend its cause and disarm it first"
+    way_out = "fix its cause and disarm it first"
     state.findings.judge("no alarm", not others, ", ".join(others) or "none", way_out)
 
 
@@ -103,7 +103,7 @@ async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str)
 
 async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
     """A corrupt survivor would become the truth."""
-    way_out = "a corrupt survivor would become the truth: restore from a snapshot"
+    way_out = "the new member could copy a corrupt survivor: restore from a snapshot"
     try:
         wrong = await hash_difference(survivors, state, [survivor.pod for survivor in state.survivors])
     except (NotYet, CommandFailed) as error:

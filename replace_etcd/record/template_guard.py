@@ -84,7 +84,7 @@ async def _guard(tools: Toolbox, attempt: Attempt, pins: Pins, flag: bool) -> No
         guards.append(asyncio.create_task(keep))
     if needs_copy(pins):  # the new member starts with it until its own restart
         keep = _keep(
-            f"ConfigMap {pins.flag.existing} is not as it should be", partial(keep_copy, tools, attempt, pins)
+            f"ConfigMap {pins.flag.existing} could not be restored", partial(keep_copy, tools, attempt, pins)
         )
         guards.append(asyncio.create_task(keep))
     try:

@@ -80,9 +80,7 @@ async def test_one_that_holds_is_resolved(
         taken = await terminal("resolve", "abandon", user_cluster, "--by", "ann", "--reason", "tomorrow")
         ended = await terminal("watch", user_cluster, "--json")
     assert refused.code == 3
-    assert (
-        "does not wait for approve: it is held; it can be told: resolve retry, resolve abandon" in refused.err
-    )
+    assert "does not wait for approve: it is held; it accepts: resolve retry, resolve abandon" in refused.err
     assert taken.code == 0
     assert (ended.code, ended.json["outcome"]) == (6, "left_incomplete")
     assert "abandoned by ann: tomorrow" in ended.json["reason"]

@@ -202,7 +202,7 @@ async def test_a_run_that_was_reset_does_not_say_of_what_was_begun_before_that_n
         error, result = await scripted.failure(again)
     assert (error.type, result.outcome) == ("PreflightRefused", Outcome.REFUSED)
     assert result.reason.endswith(
-        "this run changed nothing; what the record says, if there is one, still holds"
+        "this run changed nothing; changes of the earlier run are in its record, if it has one"
     )
     assert "nothing was changed" not in result.reason
 

@@ -85,7 +85,7 @@ async def test_a_hold_that_nobody_ends_is_left_incomplete_in_the_end(scripted: S
     scripted.script.fail("add_member")
     error, _ = await scripted.failure(await scripted.start(limits={"hold": "PT3H"}))
     assert error.type == "LeftIncomplete"
-    assert "nobody said `retry` in time" in error.message
+    assert "nobody answered `retry` in time" in error.message
 
 
 @pytest.mark.parametrize(("abort", "said"), [(True, "stopped by ann: too late"), (False, "stopped")])

@@ -56,7 +56,7 @@ async def test_after_the_removal_it_rests_safely_and_can_be_resumed(
     assert record.outcome is Outcome.INTERRUPTED
     closed = scripted.script.orders["close_replacement_record"]
     assert (closed["outcome"], closed["reason"]) == ("interrupted", record.reason)
-    assert "the next start goes on from there" in record.reason
+    assert "the next start continues from there" in record.reason
     assert ("nobody can tell" in record.reason) == (phase is Phase.REMOVING)
 
 

@@ -82,4 +82,4 @@ async def _leave_to_another_run(part: Undelivered, number: int) -> None:
             static_summary=f"what {workflow.info().workflow_id} could not deliver",
         )
     except WorkflowAlreadyStartedError:
-        workflow.logger.warning("what could not be delivered is being delivered already")
+        workflow.logger.warning("another run already delivers the remaining events")

@@ -65,7 +65,7 @@ class OneApproval:
         if choice == "confirm_node_down" and len(lost) > 1:
             raise ApplicationError(f"{', '.join(lost)} are not Ready: confirm each to the replacements on it")
         if choice not in choices or (choice != "confirm_node_down" and self._is_answered()):
-            there = f"; it can be told: {', '.join(choices)}" if choices else ""
+            there = f"; it accepts: {', '.join(choices)}" if choices else ""
             raise ApplicationError(f"this run does not wait for {choice}{there}")
 
     async def why_not_approved(self) -> str:
@@ -117,7 +117,7 @@ class OneApproval:
         in_time = await self._ask(waiting_for, RESOLVE, limit, why, until)
         said, self._resolved = self._resolved, None
         if not in_time:
-            return f"{why}; nobody said `retry` within {limit}", False
+            return f"{why}; nobody answered `retry` within {limit}", False
         if said and said.choice is Choice.ABANDON:
             return f"{why}; abandoned by {said.by}: {said.reason or '-'}", False
         return "", said is not None

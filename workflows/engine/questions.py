@@ -83,7 +83,7 @@ class Questions:
         }
         choices = self.open.choices if self.open else []
         if choice not in choices or answers.get(choice, self._resolved):
-            there = f"; it can be told: {', '.join(choices)}" if choices else ""
+            there = f"; it accepts: {', '.join(choices)}" if choices else ""
             raise ApplicationError(
                 f"this replacement does not wait for {choice}: it is {self._steps.phase.value}{there}"
             )

@@ -89,12 +89,12 @@ class Recovery:
             if more := await self._compensations.rest_safely(removed=removed):
                 stays = f"{stays}; {more}"
             reason = held(*self._why(error), stays)
-            await steps.run_compensation(Guard.note_hold, "write down why it holds", reason=reason)
+            await steps.run_compensation(Guard.note_hold, "record the reason for the hold", reason=reason)
             said, in_time = await self._ask(limits, reason)
         except StepFailed as late:
             self._report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {late}; {GIVES_UP}")
         if said is None:
-            by = f"stopped{self._questions.stopped_by}" if in_time else "nobody said `retry` in time"
+            by = f"stopped{self._questions.stopped_by}" if in_time else "nobody answered `retry` in time"
             await self._leave_incomplete(f"{error}; {stays}; {by}")
         elif said.choice is Choice.ABANDON:
             await self._leave_incomplete(f"{error}; {stays}; abandoned by {said.by}: {said.reason or '-'}")
@@ -132,7 +132,7 @@ class Recovery:
         """Ask what to do; returns the confirmation that the machine is off, or None if a new plan is to be made."""
         steps, why = self._steps, dead_node(pins)
         steps.enter(Phase.HELD)
-        await steps.run(Guard.note_hold, "write down why it holds", reason=why)
+        await steps.run(Guard.note_hold, "record the reason for the hold", reason=why)
         if not steps.way_back:
             workflow.deprecate_patch("guard-while-a-node-is-waited-for")
         may_move = pins.volume_can_move or bool(pins.volume_to_leave)
@@ -141,7 +141,7 @@ class Recovery:
         if down is None and (said is None or said.choice is Choice.ABANDON):
             if said and not steps.way_back and workflow.patched("abandon-is-said-once"):
                 self._abandoned = said
-            raise StepFailed("node", "NodeNotReady", f"{pins.node} is not Ready, and nobody said `retry`")
+            raise StepFailed("node", "NodeNotReady", f"{pins.node} is not Ready, and nobody answered `retry`")
         return down
 
     def is_known_to_be_off(self, pins: Pins) -> bool:
@@ -172,7 +172,7 @@ class Recovery:
             if not error.lacks_earlier_changes:
                 raise
             recalled = await steps.run_compensation(
-                Members.recall_what_was_begun, "what was begun before this run was reset?"
+                Members.recall_what_was_begun, "find the changes from before the reset"
             )
             steps.pins = recalled.pins
             compensations.expect_everything(compensations.backup)

@@ -84,7 +84,7 @@ def print_year(year: Year) -> None:
         console.print(line, no_wrap=True, overflow="ignore", crop=False)
     console.print()
     if year.median_seconds is not None:
-        console.print(f"half of the replaced took {lasted(year.median_seconds)} or less")
+        console.print(f"half of the replacements took {lasted(year.median_seconds)} or less")
     for member in year.repeated:
         console.print(f"{member.replica} of {member.where} was replaced {member.count} times", markup=False)
 
