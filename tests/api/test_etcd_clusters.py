@@ -54,6 +54,7 @@ async def test_they_list_each_etcd_with_what_has_failed(
     try:
         async with Worker(client, task_queue=script.queue, workflows=[SurveyEtcd], activities=[step]):
             people = await terminal("survey", "--wide")
+            of_one = await terminal("survey", "--user-cluster", "lost", "--json")
             answer = await apis.one().get("/v1/etcd-clusters?node=dead&failed=true", "reader")
             password = httpx.BasicAuth("", apis.secrets["reader"])
             page = await apis.one().get("/etcd-clusters?failed=true", None, auth=password)
@@ -69,6 +70,7 @@ async def test_they_list_each_etcd_with_what_has_failed(
     assert "2 of 3 kube-etcd-1 on dead: its node is not Ready" in hit
     assert "possible" in hit
     assert "kube-etcd-0 ready on n0, kube-etcd-1 ready on n1, kube-etcd-2 ready on n2" in healthy
+    assert [one["namespace"] for one in of_one.json["etcds"]] == ["lost"]
     assert answer.status_code == 200, answer.text
     found = answer.json()
     assert [(one["namespace"], one["replacement"]) for one in found["etcds"]] == [("hit", "possible")]

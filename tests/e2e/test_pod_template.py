@@ -76,12 +76,12 @@ async def test_each_is_named_and_its_way_out_mends_it(tmp_path: Path, kubernetes
 async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_for(tmp_path: Path) -> None:
     """Only the new member has the probe, since no pod was restarted for it; what the wait says ends it.
 
-    Nothing answers at the probe's port, so that no machine is quick enough to satisfy it.
+    Nothing answers at the probe's port. Under a liveness probe the pod could be Ready before its first restart.
     """
     probe = {"httpGet": {"path": "/health", "port": 2399}, "periodSeconds": 1, "failureThreshold": 1}
     async with scene_of(LabOptions(shapes=("on-delete",)), tmp_path) as scene:
         async with KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin:
-            container = {"name": "kube-etcd", "livenessProbe": probe}
+            container = {"name": "kube-etcd", "startupProbe": probe}
             body = {"spec": {"template": {"spec": {"containers": [container]}}}}
             await admin.patch("statefulsets", "kube-etcd", body, NAMESPACE, content_type=STRATEGIC)
         await scene.destroy("kube-etcd-1", "corrupt-wal")
@@ -95,7 +95,7 @@ async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_
             return bool(told)
 
         await until(is_told, within=WITHIN)
-        assert "livenessProbe (GET :2399/health)" in told[0]
+        assert "startupProbe (GET :2399/health)" in told[0]
         kubectl = Kubectl(scene.lab.kubeconfig, "", tmp_path)
         for words in commands_in(told[0]):
             await kubectl(*words)
