@@ -277,5 +277,5 @@ async def test_a_successor_that_nobody_makes_is_not_waited_for_without_end(
     await edit(bench, "/spec/replicas", 2)
     order = bench.order(Order, Phase.ROLLING_BACK)
     done = await bench.run(restart.RestartActivities(bench.tools).replace_pod_with_wrong_flag, order)
-    assert "none has come in its place yet" in done.note
+    assert "the pod is not re-created yet" in done.note
     assert done.left == []

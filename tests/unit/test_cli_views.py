@@ -88,7 +88,8 @@ async def test_an_attempt_that_begins_while_the_worker_is_asked_is_known() -> No
             return SimpleNamespace(raw_description=raw, data_converter=DataConverter.default)
 
     run: Any = Run()
-    assert (await progress_and_attempt(run))[1] == Attempt(2)
+    _, attempt = await progress_and_attempt(run)
+    assert attempt == Attempt(2, heard_at=pending.last_started_time.ToDatetime(UTC))
 
 
 def test_a_step_that_failed_says_why() -> None:

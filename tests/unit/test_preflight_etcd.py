@@ -387,7 +387,7 @@ async def test_a_peer_url_that_nothing_tells_is_asked_for(monkeypatch: pytest.Mo
         member.listed = [10, 12]
     check = (await look(etcd))["peer URL"]
     assert check.verdict is REFUSE
-    assert "nothing tells the peer URL of kube-etcd-1" in check.evidence
+    assert "the peer URL of kube-etcd-1 cannot be derived" in check.evidence
     assert "member add kube-etcd-1 --peer-urls=URL" in check.way_out
 
 
