@@ -13,8 +13,13 @@ from tests.support.faults.nodes import Cluster, Disks, ModelCluster
 from tests.support.faults.real_etcd import RealCluster
 
 
-@pytest.mark.needs("time")
-@pytest.mark.parametrize(("etcd", "fault"), [(ModelCluster, Fault.TERMINATED), (RealCluster, Fault.JANITOR)])
+@pytest.mark.parametrize(
+    ("etcd", "fault"),
+    [
+        pytest.param(ModelCluster, Fault.TERMINATED, marks=pytest.mark.needs("time")),
+        pytest.param(RealCluster, Fault.JANITOR, marks=pytest.mark.needs("minutes")),
+    ],
+)
 async def test_a_run_that_ends_with_the_removal_leaves_the_alarm_to_the_next_one(
     tmp_path: Path, etcd: Callable[[str, Disks], Cluster], fault: Fault
 ) -> None:

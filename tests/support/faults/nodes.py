@@ -141,6 +141,11 @@ class Cluster(ABC):
     """The failed replica's container is not started any more."""
 
     @property
+    def initial_cluster(self) -> str:
+        """The value of `--initial-cluster`, if the members have other peer URLs than the vendor's."""
+        return ""
+
+    @property
     @abstractmethod
     def removed(self) -> Sequence[str]:
         """The id of every member that was ever removed, as far as `members` has seen it."""

@@ -62,6 +62,15 @@ class RealCluster(Cluster):
         }
 
     @property
+    def initial_cluster(self) -> str:
+        """With the ports that were free."""
+        return ",".join(f"{name}={self._peer_url(name)}" for name in REPLICAS)
+
+    def _peer_url(self, name: str) -> str:
+        """By a name: the preflight refuses peer URLs that are addresses."""
+        return f"http://localhost:{self._ports[name][1]}"
+
+    @property
     def removed(self) -> Sequence[str]:
         """Every id that is known and was found to be listed no more."""
         return self._removed
@@ -210,15 +219,13 @@ class RealCluster(Cluster):
 
     def _command(self, name: str, state: str) -> list[str | Path]:
         client, peer = (f"http://127.0.0.1:{port}" for port in self._ports[name])
-        # By a name: the preflight refuses peer URLs that are addresses.
-        known = {one: f"http://localhost:{port}" for one, (_, port) in self._ports.items()}
         flags = {
             "name": name,
             "data-dir": self.disks.path(name),
             "initial-cluster-state": state,
-            "initial-cluster": ",".join(f"{one}={url}" for one, url in known.items()),
+            "initial-cluster": self.initial_cluster,
             "initial-cluster-token": self.namespace,
-            "initial-advertise-peer-urls": known[name],
+            "initial-advertise-peer-urls": self._peer_url(name),
             "listen-peer-urls": peer,
             "listen-client-urls": client,
             "advertise-client-urls": client_url(name),

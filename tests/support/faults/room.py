@@ -102,7 +102,9 @@ class Room(Generic[C]):
         """A whole user cluster."""
         namespace = f"uc-{next(self._numbers):03d}"
         cluster = self.nodes.add(namespace)
-        await user_cluster.create(self.client, namespace, self._certificates, pod_management)
+        await user_cluster.create(
+            self.client, namespace, self._certificates, pod_management, cluster.initial_cluster
+        )
         await _until(lambda: all_ready(cluster))
         await cluster.until_whole()
         await user_cluster.until_counted(self.client, namespace, healthy=3)

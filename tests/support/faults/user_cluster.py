@@ -20,6 +20,7 @@ from tests.support.faults.judge import Listed, Look, Pod
 
 OWN = "replace-etcd/"
 FLAG = "--initial-cluster-state="
+MEMBERS = "--initial-cluster="
 FAILED = REPLICAS[1]
 UTILITY = "etcd-utility-"
 RECORD = "kube-etcd-replacement"
@@ -62,7 +63,11 @@ async def make_node(client: KubeClient, name: str, **labels: str) -> None:
 
 
 async def create(
-    client: KubeClient, namespace: str, certificates: dict[str, bytes], pod_management: str
+    client: KubeClient,
+    namespace: str,
+    certificates: dict[str, bytes],
+    pod_management: str,
+    initial_cluster: str = "",
 ) -> None:
     """Create it all; the StatefulSet comes after what its pods need."""
     await client.create("namespaces", {"metadata": {"name": namespace}})
@@ -74,6 +79,9 @@ async def create(
         client.create("poddisruptionbudgets", fixture.disruption_budget(STATEFUL_SET), namespace),
     )
     made = stateful_set(pod_management)
+    if initial_cluster:
+        words = made["spec"]["template"]["spec"]["containers"][0]["args"]
+        words[:] = [MEMBERS + initial_cluster if word.startswith(MEMBERS) else word for word in words]
     # A claim that is created again gets a volume of its own user cluster.
     made["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = namespace
     await client.create("statefulsets", made, namespace)
