@@ -27,7 +27,7 @@ from tests.support.scene import REAL, WITHIN, Scene, replaced, scene_of
 from tests.support.waiting import until
 from tests.support.worker_account import ACCOUNT, USER, identity, scene
 
-pytestmark = [pytest.mark.timeout(900), pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.timeout(1320), pytest.mark.needs("namespaces")]
 
 STEPS = (
     *("preflight", "claim_replacement_record", "take_node", "back_up_pod_disruption_budget"),
@@ -39,14 +39,16 @@ STEPS = (
     *("restore_update_strategy", "restore_pod_disruption_budget", "verify_replacement"),
     "delete_replacement_record",
 )
-ALL_WITHIN = 780.0
+ALL_WITHIN = 1200.0
+SLOWLY = {"REPLACE_ETCD_API_QPS": "4", "REPLACE_ETCD_API_BURST": "1"}
+"""So that the short steps last long enough to be seen."""
 WORST = ("preflight", "evict_failed_pod", "remove_member", "restart_replaced_pod")
 
 
 @asynccontextmanager
-async def judged_scene(options: LabOptions, directory: Path) -> AsyncIterator[Scene]:
+async def judged_scene(options: LabOptions, directory: Path, **settings: str) -> AsyncIterator[Scene]:
     """A scene whose end is judged."""
-    async with scene_of(options, directory) as play, judged(play.lab, play.client):
+    async with scene_of(options, directory, **settings) as play, judged(play.lab, play.client):
         yield play
 
 
@@ -101,7 +103,10 @@ async def test_one_that_is_killed_in_the_middle_of_steps(
     tmp_path: Path, kubernetes: str, steps: Sequence[str]
 ) -> None:
     """A step may end between two looks at it: three of all of them may be missed."""
-    async with judged_scene(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as play:
+    settings = SLOWLY if steps == STEPS else {}
+    async with judged_scene(
+        LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path, **settings
+    ) as play:
         await play.destroy()
         handle = await play.start()
         met = await at_each(play, handle, steps, lambda: killed(play.lab))

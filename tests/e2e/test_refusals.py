@@ -26,6 +26,7 @@ EXPECTED = {
         "permissions",
         "user cluster",
         "no upgrade",
+        "who replaces members",
         "fleet-wide stop",
         "no other replacement",
     ),
