@@ -21,6 +21,8 @@ from replace_etcd.kubernetes.connection import Connection
 from replace_etcd.token_bucket import TokenBucket
 
 REQUEST_SECONDS = 15.0
+ANSWER_SECONDS = 2.0
+"""A refused request is repeated only with so much time left: a time-out would hide why it was refused."""
 WATCH_SECONDS = 60
 RATE_LIMIT = "client-side rate limit (REPLACE_ETCD_API_QPS, REPLACE_ETCD_API_BURST) leaves no time for it"
 
@@ -46,14 +48,13 @@ class ApiServer:
         end = clock() + REQUEST_SECONDS
         while True:
             await self._wait_for_turn(f"{method} {path}", end - clock())
-            left = end - clock()
             # The time that a renewal of the credentials takes counts, too.
-            async with _unreachable(f"{method} {path}"), asyncio.timeout(left):
+            async with _unreachable(f"{method} {path}"), asyncio.timeout_at(end):
                 response = await self._send(method, path, query, body, aiohttp.ClientTimeout(total=None))
                 text = await response.read()
             self._ahead = _ahead_by(response.headers.get("Date", ""))
             pause = retry_after(response.status, response.headers, text)
-            if pause is None or pause >= left:
+            if pause is None or pause + ANSWER_SECONDS >= end - clock():
                 break
             await asyncio.sleep(pause)
         if response.status >= 400:

@@ -67,7 +67,7 @@ async def test_a_server_that_is_too_busy_is_asked_again_when_it_says(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Its 429 is no budget's word on an eviction."""
-    monkeypatch.setattr(api_server, "REQUEST_SECONDS", 5.0)
+    monkeypatch.setattr(api_server, "REQUEST_SECONDS", 5.0 + api_server.ANSWER_SECONDS)
     user = world.unique("busy")
     await _may_do_everything(client, world, user)
     pod = await world.pod(nodeName="somewhere")

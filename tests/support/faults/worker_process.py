@@ -66,6 +66,7 @@ def hurry() -> None:
     fence.LEASE /= HURRY
     fence.LEFT_FOR_A_CHANGE /= HURRY
     api_server.REQUEST_SECONDS /= HURRY
+    api_server.ANSWER_SECONDS /= HURRY
     websocket.HANDSHAKE_SECONDS /= HURRY
     client.EXEC_MARGIN_SECONDS /= HURRY
     step.HEARTBEAT_SECONDS = 1.0
