@@ -146,7 +146,7 @@ class RoomStage(Room[C]):
                 await self.fail(cluster)
             node = user_cluster.node_of(cluster.namespace, FAILED)
             if lost_disk:
-                cluster.disks.pop(FAILED)
+                del cluster.disks[FAILED]
             if dead:
                 node = await user_cluster.let_node_die(self.client, cluster.namespace, lost_disk=lost_disk)
         return RoomCluster(self.client, cluster, node)
