@@ -289,19 +289,13 @@ class Play:
 
         async def act() -> None:
             await held.arrived.wait()
-            meant = self._run_of(cell)
             async with nullcontext() if cell.row.way is Way.INTERRUPTED else self._one_at_a_time:
-                ours = not self._came_for_another(cell, meant)  # else it is met in a story of its own
-                if ours and await done[cell.fault](cell, held) and cell not in ON_THE_WAY:
+                if await done[cell.fault](cell, held) and cell not in ON_THE_WAY:
                     self.verdict.reached.add(cell)
             held.release()
 
         self._tasks.append(asyncio.create_task(act()))
         return [Rule(self._later(cell) if afterwards else self._effect(cell), held)]
-
-    def _came_for_another(self, cell: Cell, meant: WorkflowHandle[Any, Any]) -> bool:
-        """Whether the janitor's request was met, and the next run would be cancelled before it has done anything."""
-        return cell.fault is Fault.CANCELLED and self._run_of(cell) is not meant
 
     def _hold(self) -> Held:
         held = Held()
@@ -322,7 +316,11 @@ class Play:
         return matches
 
     async def _cancel(self, cell: Cell, held: Held) -> bool:
-        await self._run_of(cell).cancel()
+        """Not for a request of the janitor, or of a terminated run: then the cell is met in a story of its own."""
+        handle = self._run_of(cell)
+        if not await tasks_that_scheduled(handle, cell.row.activity):
+            return False
+        await handle.cancel()
         return True
 
     async def _terminate(self, cell: Cell, held: Held) -> bool:
