@@ -129,6 +129,8 @@ def goals(result: Replacements, of: dict[str, list[Walk]]) -> str:
     if "e" in of:
         gap = _median(of["e"], lambda walk: walk.write_gap)
         row("(c) / (e), longest write gap", 1.2, _median(c, lambda walk: walk.write_gap) / gap)
+    if sizes := [walk.history_bytes for walk in c if walk.history_bytes]:
+        row("(c), history, kB", 100, statistics.median(sizes) / 1000)
     row("(c), restarts of healthy members", 0, max(walk.restarts for walk in c))
     if "d" in of:
         row("(d), seconds without PDB", 0, max(_total(walk.without_budget) for walk in of["d"]))
