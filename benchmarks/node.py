@@ -32,7 +32,7 @@ from tests.support.scene import NAMESPACE, Scene, scene_of
 
 NODE, FAILED, SURVIVOR, ELSEWHERE = "node-2", "kube-etcd-1", "kube-etcd-0", "node-3"
 UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000")
-CHEAP_PROBE = {"httpGet": {"path": "/health?serializable=true", "port": METRICS_PORT}, "timeoutSeconds": 10}
+CHEAP_PROBE = {"tcpSocket": {"port": METRICS_PORT}, "timeoutSeconds": 10}
 """For hundreds of etcds on one machine: the vendor's probe has each write all its metrics every 3 s."""
 MADE_AT_ONCE = 10
 FEWEST = 8
