@@ -31,7 +31,8 @@ from tests.support.holds import waiting
 from tests.support.scene import NAMESPACE, Scene, scene_of
 
 NODE, FAILED, SURVIVOR, ELSEWHERE = "node-2", "kube-etcd-1", "kube-etcd-0", "node-3"
-UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000")
+UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000", "--backend-batch-interval=1s")
+ONE_THREAD = ({"name": "GOMAXPROCS", "value": "1"},)
 CHEAP_PROBE = {"tcpSocket": {"port": METRICS_PORT}, "timeoutSeconds": 10}
 """For hundreds of etcds on one machine: the vendor's probe has each write all its metrics every 3 s."""
 MADE_AT_ONCE = 10
@@ -76,7 +77,7 @@ async def _made(scene: Scene, number: int) -> list[AnotherUserCluster]:
 
     async def make(one: AnotherUserCluster) -> None:
         async with at_once:
-            await one.set_up(*UNHURRIED, readinessProbe=CHEAP_PROBE)
+            await one.set_up(*UNHURRIED, env=ONE_THREAD, readinessProbe=CHEAP_PROBE)
             say(f"{one.namespace} serves")
 
     await asyncio.gather(*(make(one) for one in found))

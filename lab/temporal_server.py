@@ -34,6 +34,8 @@ ONE_PARTITION = ("matching.numTaskqueueReadPartitions", "matching.numTaskqueueWr
 # By default the server asks a host of Temporal's, when it starts and every day, whether there is a newer release.
 VERSION_CHECK = "frontend.enableServerVersionCheck"
 DYNAMIC_CONFIG: dict[str, int | bool] = {**dict.fromkeys(ONE_PARTITION, 1), VERSION_CHECK: False}
+# Its heap is small, so by default it collects garbage many times a second.
+FEWER_COLLECTIONS = {"GOGC": "400"}
 
 
 class PortTaken(LabError):
@@ -89,7 +91,7 @@ async def _on_free_ports(
         command += [f"--{name}", str(number)]
     if database is not None:
         command += ["--db-filename", database]
-    component = Component("temporal", command, directory=directory)
+    component = Component("temporal", command, directory=directory, environment=FEWER_COLLECTIONS)
     await component.start()
     try:
         await _until_it_answers(component, f"127.0.0.1:{port}", mark)

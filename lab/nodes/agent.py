@@ -7,6 +7,7 @@ is a kubelet's death: the lease runs out, exec stops to answer, and the pods run
 from __future__ import annotations
 
 import asyncio
+import copy
 import logging
 import signal
 from collections.abc import Callable
@@ -61,6 +62,8 @@ class NodeAgent:
         )
         self._workers: dict[str, tuple[PodWorker, asyncio.Task[None]]] = {}
         self._loops: list[asyncio.Task[None]] = []
+        self.lost: list[PodRecord] = []
+        """The pods that ran when the machine lost power, with the addresses that they had."""
         self.off = False
         """Whether the machine is turned off, and not only its agent."""
 
@@ -73,7 +76,7 @@ class NodeAgent:
         """Register the node and begin to look after its pods."""
         if self.running:
             return
-        self.off = False
+        self.off, self.lost = False, []
         await self._server.start()
         await self._until_answered(self._register)
         works = (self._renew, self._stay_ready, self._follow_pods)
@@ -93,6 +96,7 @@ class NodeAgent:
         """Die with the machine: no process of its pods is left, and nobody says so to the API server."""
         await self.stop()
         self.off = True
+        self.lost = [copy.copy(record) for record in self.runtime.records.values()]
         for record in list(self.runtime.records.values()):
             for process in record.processes:
                 process.signal(signal.SIGKILL)

@@ -105,12 +105,20 @@ class Nodes:
     def _addresses(self, name: str, asker: str) -> list[str] | None:
         """What a name resolves to: one pod of a headless service, or all of them; a pod knows itself at once."""
         known: dict[str, list[str]] = {}
-        for record in self.records:
+        namespace = name.removesuffix(f".svc.{CLUSTER_DOMAIN}").rpartition(".")[2]
+        for record in self._lost_with_a_name(namespace):
+            known[_pod_name(record)] = [record.address]
+        for record in [item for item in self.records if item.namespace == namespace]:
             public = record.age >= self.pace.dns or record.address == asker
             if record.address and public and self._is_published(record):
                 known.setdefault(_service(record), []).append(record.address)
                 known[_pod_name(record)] = [record.address]
         return known.get(name) or self._any_ready(name)
+
+    def _lost_with_a_name(self, namespace: str) -> list[PodRecord]:
+        """Nobody reports the end of a dead node's pods: a Service that publishes all pods still names them."""
+        lost = [item for agent in self.agents.values() for item in agent.lost if item.namespace == namespace]
+        return [item for item in lost if item.address and (namespace, item.subdomain) not in self._ready_only]
 
     def _any_ready(self, name: str) -> list[str] | None:
         """The pods behind a Service with an address of its own, another one first each time."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -31,8 +31,8 @@ class AnotherUserCluster:
         self.namespace = namespace
         self._cluster = cluster
 
-    async def set_up(self, *flags: str, **fields: Any) -> None:
-        """Make it, with more flags for etcd and other fields for its container, and write to it."""
+    async def set_up(self, *flags: str, env: Sequence[Object] = (), **fields: Any) -> None:
+        """Make it, with more flags and variables for etcd and other fields for its container, and write to it."""
         cluster, namespace = self._cluster, self.namespace
         if await cluster.get(NAMESPACE, namespace) is None:
             await cluster.create(NAMESPACE, {"metadata": {"name": namespace}})
@@ -51,9 +51,10 @@ class AnotherUserCluster:
         await cluster.create(SERVICE, service(), namespace)
         await cluster.create(PDB, disruption_budget("kube-etcd"), namespace)
         stateful_set = await self._found(STATEFUL_SET, SETTINGS.stateful_set, FIRST)
-        await _until(self._are_bound)
+        for replica in REPLICAS:
+            await cluster.wait_for(CLAIM, f"data-{replica}", namespace, _is_bound, seconds=WITHIN)
         container = stateful_set["spec"]["template"]["spec"]["containers"][0]
-        container.update(fields, args=[*container["args"], *flags])
+        container.update(fields, args=[*container["args"], *flags], env=[*container["env"], *env])
         await cluster.create(STATEFUL_SET, _copy(stateful_set), namespace)
         for replica in REPLICAS:
             await cluster.wait_for(POD, replica, namespace, is_ready, seconds=WITHIN)
@@ -125,18 +126,24 @@ class AnotherUserCluster:
     async def _has_written(self) -> bool:
         """Write every key; on a busy machine a command may take too long."""
         with suppress(NotStarted, OutcomeUnknown):
-            written = [await self.etcdctl(REPLICAS[0], "put", key, key) for key in KEYS]
-            return all(answer.exit_code == 0 for answer in written)
+            access = documented_access(SETTINGS)
+            puts = "".join(f"put {key} {key}\n" for key in KEYS)
+            transaction = etcdctl(["txn"], access, endpoint=access.endpoint, seconds=5)
+            command = ["sh", "-c", 'printf "\n%s\n\n" "$0" | "$@"', puts, *transaction]
+            written = await self._cluster.execute(
+                self.namespace, REPLICAS[0], SETTINGS.container, command, seconds=15
+            )
+            return written.exit_code == 0
         return False
-
-    async def _are_bound(self) -> bool:
-        claims = await self._cluster.find(CLAIM, self.namespace)
-        return len(claims) == 3 and all(c.get("status", {}).get("phase") == "Bound" for c in claims)
 
     async def _found(self, kind: Kind, name: str, namespace: str | None) -> Object:
         found = await self._cluster.get(kind, name, namespace)
         assert found is not None
         return found
+
+
+def _is_bound(claim: Object | None) -> bool:
+    return claim is not None and claim.get("status", {}).get("phase") == "Bound"
 
 
 async def _until(holds: Callable[[], Awaitable[bool]]) -> None:
