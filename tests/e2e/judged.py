@@ -44,7 +44,9 @@ async def judged(lab: LabClient, temporal: Client | None = None, failed: str = F
         await lab.stop_traffic()
         story = await _story(view, failed, before, watcher.observations)
         if temporal:
-            watcher.observations.ended = await ended_orders(temporal, view.place.namespace)
+            watcher.observations.ended = await ended_orders(
+                temporal, view.place.namespace, watcher.observations.entries
+            )
     wrong = verdict(story, watcher.observations, Excuses(), keeps_budget=False)
     assert not wrong, "; ".join(wrong)
 

@@ -137,7 +137,9 @@ async def _judge(
             read={name: frozenset(keys) for name, keys in evidence.read.items()},
         )
         try:
-            watcher.observations.ended = await ended_orders(system.client, system.place.namespace)
+            watcher.observations.ended = await ended_orders(
+                system.client, system.place.namespace, watcher.observations.entries
+            )
         except RPCError as error:  # a busy development server forgets its namespace for some seconds
             findings = [f"Temporal does not tell the histories: {error}"]
         else:

@@ -135,10 +135,13 @@ def order_name(run_id: str, generation: int) -> str:
     return f"{run_id}/{generation}"
 
 
-async def ended_orders(temporal: Client, user_cluster: str) -> frozenset[str]:
-    """The orders whose steps have ended with a result, by the histories of its runs."""
+async def ended_orders(temporal: Client, user_cluster: str, entries: list[Entry]) -> frozenset[str]:
+    """The orders whose steps have ended with a result, by the histories of the runs that have held its record."""
+    holders = {entry.order.partition("/")[0] for entry in entries}
     found: set[str] = set()
     async for run in temporal.list_workflows(f'EtcdUserCluster = "{user_cluster}"'):
+        if run.run_id not in holders:  # of an earlier story with the same user cluster
+            continue
         history = await temporal.get_workflow_handle(run.id, run_id=run.run_id).fetch_history()
         given = {
             event.event_id: event.activity_task_scheduled_event_attributes.input.payloads
