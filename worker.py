@@ -167,7 +167,7 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
     """Check that both ends answer, then work until SIGTERM or SIGINT."""
     log = structlog.get_logger()
     runtime = serve_metrics(settings.metrics_address) if settings.metrics_address else None
-    client = await service.connect(runtime)
+    client = await service.connect(runtime, compresses=settings.compress_history)
     await service.register_search_attributes(client)
     identity = TemporalIdentity(await service.cluster_id(client), client.namespace)
     limit = TokenBucket(settings.api_qps, settings.api_burst)

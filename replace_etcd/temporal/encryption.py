@@ -16,6 +16,7 @@ from temporalio.api.common.v1 import Payload
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.converter import DataConverter, DefaultFailureConverterWithEncodedAttributes, PayloadCodec
 
+from replace_etcd.temporal.compression import Compression, decompress
 from replace_etcd.temporal.encryption_keys import SETTING, KeyFile
 
 ENCODING = b"binary/encrypted"
@@ -28,7 +29,7 @@ _key_of_input: ContextVar[str] = ContextVar("key_of_input")
 
 
 class CannotDecrypt(Exception):
-    """A payload needs a key that this process does not have; the text names its id."""
+    """A payload is damaged, or needs a key that this process does not have; the text says which."""
 
 
 class Encryption(PayloadCodec):
@@ -66,12 +67,18 @@ class Encryption(PayloadCodec):
         return Payload(metadata={"encoding": ENCODING, KEY_ID: key_id.encode()}, data=data)
 
     def decrypt(self, payload: Payload) -> Payload:
-        """Decrypt one payload; one that is not encrypted stays as it is."""
+        """Decrypt one payload if it is encrypted, then decompress it if it is compressed."""
         is_encrypted = payload.metadata.get("encoding") == ENCODING
         key_id = payload.metadata[KEY_ID].decode(errors="replace") if is_encrypted else ""
         if not activity.in_activity():  # what a step reads of other runs is not its input
             _key_of_input.set(key_id)
-        return self._opened(payload, key_id) if is_encrypted else payload
+        plain = self._opened(payload, key_id) if is_encrypted else payload
+        try:
+            return decompress(plain)
+        except ValueError as error:
+            raise CannotDecrypt(
+                f"Temporal's data cannot be decompressed: {error}; read it from Temporal again"
+            ) from None
 
     def _opened(self, payload: Payload, key_id: str) -> Payload:
         key = (self._keys.read() if self._keys else {}).get(key_id)
@@ -90,9 +97,11 @@ class Encryption(PayloadCodec):
         return Payload.FromString(data)
 
 
-def data_converter(encryption: Encryption, *, encrypts: bool) -> DataConverter:
+def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool = False) -> DataConverter:
     """The converter of every client; texts of errors are encrypted like the rest."""
-    converter = replace(pydantic_data_converter, payload_codec=encryption)
+    converter = replace(
+        pydantic_data_converter, payload_codec=Compression(encryption) if compresses else encryption
+    )
     if not encrypts:
         return converter
     return replace(converter, failure_converter_class=DefaultFailureConverterWithEncodedAttributes)

@@ -54,7 +54,7 @@ class NotReady(Exception):
     """Temporal cannot be used; the text says why and what to do."""
 
 
-async def connect(runtime: Runtime | None = None) -> Client:
+async def connect(runtime: Runtime | None = None, *, compresses: bool = False) -> Client:
     """Connect as the `temporal` CLI does: by `TEMPORAL_*` and its config file.
 
     With the file of `REPLACE_ETCD_ENCRYPTION_KEYS_FILE`, the client and its workers encrypt what they send.
@@ -65,7 +65,7 @@ async def connect(runtime: Runtime | None = None) -> Client:
     try:
         return await Client.connect(
             **config,
-            data_converter=data_converter(Encryption(keys), encrypts=keys is not None),
+            data_converter=data_converter(Encryption(keys), encrypts=keys is not None, compresses=compresses),
             interceptors=[TextLimits(LARGEST_OVERHEAD if keys else 0)],
             runtime=runtime,
         )

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from temporalio.client import Client
-from temporalio.contrib.pydantic import pydantic_data_converter
 
 from lab.client import LabClient
 from lab.options import LabOptions
@@ -22,6 +21,7 @@ from replace_etcd.cli.demo.worker import worker_process
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.cli.views import Narrator
 from replace_etcd.temporal import replacements
+from replace_etcd.temporal.encryption import Encryption, data_converter
 
 T = TypeVar("T")
 START_TIMEOUT = 60.0
@@ -86,7 +86,9 @@ async def running_system(
             worker = worker_process(directory, temporal.address, lab.kubeconfig, task_queue)
             stack.push_async_callback(worker.stop)
             await worker.start()
-            client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
+            client = await Client.connect(
+                temporal.address, data_converter=data_converter(Encryption(None), encrypts=False)
+            )
             yield DemoSystem(temporal, client, lab, worker, task_queue)
 
 

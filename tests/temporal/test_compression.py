@@ -1,0 +1,73 @@
+"""A worker may compress what steps get and return; every other process reads it, and results stay plain."""
+
+import zlib
+
+import pytest
+from temporalio.api.common.v1 import Payload
+from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
+
+from replace_etcd.audit.history_import import events_of
+from replace_etcd.temporal import service
+from replace_etcd.temporal.compression import ENCODING, compress
+from replace_etcd.temporal.encryption import CannotDecrypt, Encryption
+from replace_etcd.temporal.encryption_keys import SETTING
+from replace_etcd.temporal.task_queues import waits_of
+from tests.support.encryption import line
+from tests.support.script import Script
+from workflows.replace_etcd_replica import ReplaceEtcdReplica
+
+WORKFLOW = {"workflows": [ReplaceEtcdReplica], "workflow_runner": UnsandboxedWorkflowRunner()}
+
+
+async def history_of(client, other):
+    """Of a replacement whose waiting steps are done by a worker with the other client."""
+    script = Script()
+    async with (
+        Worker(client, task_queue=script.queue, activities=[script.play], **WORKFLOW),
+        Worker(other, task_queue=waits_of(script.queue), activities=[script.play]),
+    ):
+        run = await other.start_workflow(
+            "ReplaceEtcdReplica",
+            {"user_cluster": "compressed"},
+            id="replace-etcd.compressed",
+            task_queue=script.queue,
+        )
+        assert (await run.result())["outcome"] == "replaced"
+    return await run.fetch_history()
+
+
+def size(history):
+    return sum(event.ByteSize() for event in history.events)
+
+
+@pytest.mark.parametrize("encrypts", [False, True])
+async def test_a_history_is_smaller_and_opens_without_the_setting(server, monkeypatch, tmp_path, encrypts):
+    monkeypatch.setenv("TEMPORAL_ADDRESS", server.address)
+    if encrypts:
+        (tmp_path / "keys").write_text(line("key"))
+        monkeypatch.setenv(SETTING, str(tmp_path / "keys"))
+    usual, compressing = await service.connect(), await service.connect(compresses=True)
+    await service.register_search_attributes(usual)
+    plain, compressed = await history_of(usual, usual), await history_of(compressing, usual)
+    assert size(compressed) < 0.8 * size(plain)
+    (result,) = compressed.events[-1].workflow_execution_completed_event_attributes.result.payloads
+    assert result.metadata["encoding"] == (b"binary/encrypted" if encrypts else b"json/plain")
+    await Replayer(data_converter=usual.data_converter, **WORKFLOW).replay_workflow(compressed)
+    codec = usual.data_converter.payload_codec
+    one, other = ([event.kind for event in events_of(each.to_json(), codec)] for each in (plain, compressed))
+    assert one == other != []
+
+
+HUGE = Payload(data=bytes(1_000_000))
+
+
+@pytest.mark.parametrize(
+    "data", [b"", b"text", zlib.compress(b"\xff"), zlib.compress(HUGE.SerializeToString())], ids=len
+)
+def test_what_is_damaged_or_expands_too_much_is_refused(data):
+    with pytest.raises(CannotDecrypt, match="cannot be decompressed"):
+        Encryption(None).decrypt(Payload(metadata={"encoding": ENCODING}, data=data))
+
+
+def test_what_would_be_refused_is_not_compressed():
+    assert compress(HUGE) == HUGE
