@@ -96,7 +96,7 @@ class DataDirectoryActivities:
         """
         pins = order.pins
         async with (
-            fenced(self._tools, order) as attempt,
+            fenced(self._tools, order, defer=True) as attempt,
             guarded_edit(self._tools, attempt, pins),
         ):
             await keep_cordoned(self._tools, attempt, pins)

@@ -28,10 +28,11 @@ from replace_etcd.etcd.joining import (
     promote,
     serving_members,
     wait_for_image,
+    watch_new_pod,
 )
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
-from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors
+from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors, container_runs
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.cordon import release_node
 from replace_etcd.kubernetes.flag_copy import keep_copy
@@ -255,7 +256,10 @@ class EtcdMemberActivities:
         if order.pins.joins_by_itself:
             return await self._wait_for_image(order)
         pins = order.pins
-        async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
+        async with (
+            fenced(self._tools, order, defer=True) as attempt,
+            guarded_edit(self._tools, attempt, pins),
+        ):
             added = await add_until_listed(self._tools, self._survivors, attempt, pins)
             await attempt.write_down(new_member_id=added.member_id)
         return added
@@ -278,6 +282,8 @@ class EtcdMemberActivities:
         """
         pins, new_id = order.pins, order.new_member_id
         async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
+            runs = partial(container_runs, container=pins.container)
+            await watch_new_pod(self._tools, pins, runs, seconds=order.patience_seconds)
             await wait_until(
                 naming_the_obstacle(
                     partial(promote, self._survivors, attempt, pins, new_id), self._tools, pins
@@ -298,13 +304,15 @@ class EtcdMemberActivities:
         pins, new_id = order.pins, order.new_member_id
         members: list[Member] = []
         async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
+            ready = await watch_new_pod(self._tools, pins, is_ready, seconds=order.patience_seconds)
 
             async def is_healthy(progress: Progress) -> bool:
-                nonlocal members
+                nonlocal members, ready
+                pod, ready = ready, None  # only the first poll need not read it
                 members = await serving_members(self._survivors, pins, new_id, progress)
                 if not members:
                     return False
-                pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
+                pod = pod or await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
                 return pod is not None and is_ready(pod) and flag_in_pod(pod, pins) == pins.flag.existing
 
             reached = naming_the_obstacle(is_healthy, self._tools, pins)

@@ -90,8 +90,12 @@ class NodeActivities:
     async def _wait_for_turn(self, pins: Pins, order: Order) -> NodeTaken:
         waited = activity.info().attempt > 1
         turn_ends = time.monotonic() + TURN_SECONDS
-        async with fenced(self._tools, order) as attempt, guarded_while_waiting(self._tools, attempt, pins):
+        async with (
+            fenced(self._tools, order, defer=True) as attempt,
+            guarded_while_waiting(self._tools, attempt, pins),
+        ):
             while (other := await self._take(attempt, pins)) != pins.user_cluster:
+                await attempt.take_if_deferred()
                 if time.monotonic() > turn_ends:
                     still = f"the replacement of {other} still has {pins.node}"
                     raise ApplicationError(
@@ -115,7 +119,7 @@ class NodeActivities:
     async def cordon_node(self, order: Order) -> Done:
         """Cordon the node, with this user cluster as a holder; done if it is one."""
         change = partial(cordon, adopt=order.pins.cordon_is_ours)
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             return Done(note=await self._patch(attempt, order.pins, change))
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
@@ -126,7 +130,7 @@ class NodeActivities:
         could not start again, and its voter would be missing. A run that continues an earlier one releases every node
         that the user cluster has, because the pod may have moved since.
         """
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             change = partial(uncordon, keep_exclusive=order.keeps_it)
             note = await self._patch(attempt, order.pins, change, may_be_gone=True)
             if order.fence.goes_on:
@@ -157,7 +161,7 @@ class NodeActivities:
         `Recovered` if the member answers, `PreconditionFailed` if anything else is not as in the plan.
         """
         pins, began = order.pins, time.monotonic()
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             await self._check_before_eviction(order, began)
             eviction = await evict_until_decided(
                 partial(self._evict, attempt, pins),
@@ -217,7 +221,7 @@ class NodeActivities:
         No other etcd pod is ever evicted. `DrainBlocked` if a pod may not be evicted at all; if a budget blocks one,
         the drain waits, as kubectl does.
         """
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             drain = Drain(self._tools, order, attempt)
             evicted = await drain.run()
         return Done(note=f"evicted: {', '.join(evicted) or 'none'}")

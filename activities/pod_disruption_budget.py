@@ -74,12 +74,12 @@ class PodDisruptionBudgetActivities:
         If this step had to wait for its turn, the member is watched once more here, while the budget still exists, and
         not during the eviction.
         """
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             seen = await self._watch_again(order)
             deleted = await self._delete(attempt, order, lambda budget: may_be_deleted(budget, order))
-            await (
-                attempt.end()
-            )  # without a budget nobody is to wait: not even another run, or an older worker
+            # Without a budget nobody is to wait for a lease: not even another run, or an older worker.
+            await attempt.take_if_deferred()
+            await attempt.end()
         return BudgetDeleted(note="" if deleted else "there is no budget", seen_to_fail_at=seen)
 
     @step(attempt=60, total=180, priority=FIRST)
@@ -88,7 +88,7 @@ class PodDisruptionBudgetActivities:
 
         One that a controller writes again stays as it is, and has to keep a quorum of the pods.
         """
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             if order.pins.is_reconciled:
                 await must_keep_quorum(self._tools, order.pins)
                 return Done(note="left as it is, because its controller would undo a change")
@@ -115,7 +115,7 @@ class PodDisruptionBudgetActivities:
         stays strict: a learner that is Ready counts as healthy, and the original would admit the eviction of one of the
         two voters.
         """
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=order.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
                 return Left(note="nothing to do: the namespace was deleted")
             wanted = order.backup.manifest or await self._recorded(order, attempt)
@@ -152,7 +152,7 @@ class PodDisruptionBudgetActivities:
 
         It does not matter where nobody may change the budget.
         """
-        if attempt.record.furthest not in JOINING or pins.is_reconciled:
+        if attempt.furthest not in JOINING or pins.is_reconciled:
             return False
         try:
             members = await self._survivors.members(pins)

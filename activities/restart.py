@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from replace_etcd.backoff import pause_after
 from replace_etcd.cluster import CLAIM, NODE, POD, Object
 from replace_etcd.errors import NotYet, PreconditionFailed
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors, output_of
 from replace_etcd.etcd.template import StatefulSetTemplate
@@ -55,7 +55,7 @@ class RestartActivities:
         pins = order.pins
         restarted = []
         async with (
-            fenced(self._tools, order) as attempt,
+            fenced(self._tools, order, defer=True) as attempt,
             guarded_edit(self._tools, attempt, pins, flag=False),
         ):
             stateful_set = await read_stateful_set(self._tools, pins)
@@ -232,7 +232,7 @@ class RestartActivities:
             pods = pods or await pods_of(self._tools, stateful_set)
             names = [pod["metadata"]["name"] for pod in pods]
             health = await read_statuses(
-                await self._survivors.having_asked_through(pins, pins.replica), pins, names
+                await self._survivors.having_asked_through(pins, pins.replica, ENDPOINT_STATUS), pins, names
             )
             voters = health.healthy_voters
             if len(voters) == pins.voters and health.leader is not None:

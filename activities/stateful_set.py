@@ -68,7 +68,7 @@ class StatefulSetActivities:
                 replaced("/spec/updateStrategy", meanwhile),
             ]
 
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             await keep_copy(self._tools, attempt, pins)
             await self._template.edit(attempt, pins, decide)
             await self._widen_service(attempt, pins)
@@ -96,7 +96,7 @@ class StatefulSetActivities:
                 operations.append(replaced("/spec/updateStrategy", strategy_meanwhile(pins)))
             return operations
 
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             await self._template.edit(attempt, pins, decide, waits=False)
         return Done(note="it was not edited" if pins.joins_by_itself else pins.flag.original)
 
@@ -117,7 +117,7 @@ class StatefulSetActivities:
                 replaced("/spec/updateStrategy", pins.update_strategy),
             ]
 
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             stateful_set = await read_stateful_set(self._tools, pins)
             stateful_set = await self._template.wait_until_observed(stateful_set, pins)
             others = await self._restarted_by(pins.update_strategy, stateful_set)

@@ -59,7 +59,7 @@ class UtilityPodActivities:
         """
         pins = order.pins
         name = self.name(pins)
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             pod = await self._tools.cluster.get(POD, name, pins.user_cluster)
             if pod is not None and self._is_left_over(pod, order):
                 # Somebody has confirmed that the node is off whose volume is left: a Pod there would never end.
@@ -68,10 +68,10 @@ class UtilityPodActivities:
             if pod is not None:
                 self._must_be_ours(pod, order)
             else:
-                await attempt.check_before_change()
                 run, generation = order.fence.first_run_id, order.fence.generation
                 credentials = await self._credentials(pins)
                 manifest = utility_pod(pins, self._tools.settings, run, generation, credentials)
+                await attempt.check_before_change()
                 pod = await self._tools.cluster.create(POD, manifest, pins.user_cluster)
                 attempt.settled()  # nothing changes while it starts, which may take long
             uid = pod["metadata"]["uid"]
@@ -95,7 +95,7 @@ class UtilityPodActivities:
         """
         pins = order.pins
         name = self.name(pins)
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, order, defer=True) as attempt:
             pod = await self._tools.cluster.get(POD, name, pins.user_cluster)
             if pod is None:
                 return Left(note="it was gone already")

@@ -107,6 +107,10 @@ def unavoidable(result: Replacements, walk: Walk) -> dict[str, float]:
     }
 
 
+def _execs(walk: Walk) -> int:
+    return sum(number for what, number in walk.requests_by_verb.items() if what.startswith("exec"))
+
+
 def goals(result: Replacements, of: dict[str, list[Walk]]) -> str:
     """What was aimed at, and what came out."""
     c = of["c"]
@@ -131,6 +135,9 @@ def goals(result: Replacements, of: dict[str, list[Walk]]) -> str:
         row("(c) / (e), longest write gap", 1.2, _median(c, lambda walk: walk.write_gap) / gap)
     if sizes := [walk.history_bytes for walk in c if walk.history_bytes]:
         row("(c), history, kB", 100, statistics.median(sizes) / 1000)
+    if counted := [walk for walk in c if walk.requests]:
+        row("(c), requests to the API server", 150, _median(counted, lambda walk: walk.requests or 0))
+        row("(c), of them commands in pods", 40, _median(counted, _execs))
     row("(c), restarts of healthy members", 0, max(walk.restarts for walk in c))
     if "d" in of:
         row("(d), seconds without PDB", 0, max(_total(walk.without_budget) for walk in of["d"]))

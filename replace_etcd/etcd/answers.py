@@ -73,7 +73,7 @@ async def answer_of(ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> Answe
         try:
             return Answer(value=await ask())
         except ReplacementError as error:
-            if not tries or isinstance(error, NotStarted | CommandFailed):
+            if not tries or isinstance(error, NotStarted | CommandFailed) or _NO_CONTAINER.search(str(error)):
                 return Answer(error=error)
 
 

@@ -29,6 +29,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_alarms,
     parse_members,
     parse_status,
+    who_answered,
 )
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.client_pod import access_in_client_pod
@@ -138,20 +139,21 @@ class EtcdClient:
         answers = await gather(*(self._ask_at_once(place, pod, asked) for pod, asked in questions.items()))
         return EtcdClient(self._tools, {**self._known, **dict(zip(questions, answers, strict=True))})
 
-    async def having_asked_through(self, pins: Pins, pod: str) -> "EtcdClient":
-        """Ask a pod's own member and the survivors for their status, by one exec in that pod.
+    async def having_asked_through(self, pins: Pins, pod: str, question: list[str]) -> "EtcdClient":
+        """Ask a pod's own member and the survivors for their status or member list, by one exec in that pod.
 
         The client that is returned knows the answers. It asks a member in its own pod if that did not answer here, or
         if another one answered at its URL.
         """
-        tools, others = self._tools, [survivor for survivor in pins.survivors if survivor.pod != pod]
+        tools, others = self._tools, [each for each in pins.survivors if each.pod != pod]
         reachable = pins.user_cluster not in tools.without_shell | tools.asked_apart
-        if not reachable or not all(survivor.client_urls for survivor in others):
+        allowed = not needs_client_pod(pins, question)
+        if not (reachable and allowed and all(survivor.client_urls for survivor in others)):
             return self
         access = pins.etcdctl or documented_access(tools.settings)
         endpoints = {pod: access.endpoint_in(pod)} | {each.pod: each.client_urls[0] for each in others}
         commands = [
-            etcdctl(ENDPOINT_STATUS, access, endpoint=endpoint, seconds=THROUGH_SECONDS)
+            etcdctl(question, access, endpoint=endpoint, seconds=THROUGH_SECONDS)
             for endpoint in endpoints.values()
         ]
         try:
@@ -160,9 +162,9 @@ class EtcdClient:
             return self
         planned = {survivor.pod: survivor.member_id for survivor in others}
         known: dict[str, Known] = {
-            of: {tuple(ENDPOINT_STATUS): answer}
+            of: {tuple(question): answer}
             for of, answer in zip(endpoints, answers, strict=False)
-            if answer.exit_code == 0 and planned.get(of) in (None, parse_status(answer.stdout).member_id)
+            if answer.exit_code == 0 and planned.get(of) in (None, who_answered(answer.stdout))
         }
         if pod in known and len(known) < len(endpoints):
             tools.asked_apart.add(pins.user_cluster)

@@ -151,6 +151,13 @@ def parse_status(output: str) -> MemberStatus:
     )
 
 
+def who_answered(output: str) -> str:
+    """Return the id of the member that has answered `member list` or `endpoint status`."""
+    answer = json.loads(output)
+    header = (answer[0]["Status"] if isinstance(answer, list) else answer)["header"]
+    return hexadecimal(header["member_id"])
+
+
 def parse_hash(output: str) -> HashKv:
     """Read `endpoint hashkv -w json` of one endpoint; 3.4 calls the part `Hash`, later ones `HashKV`."""
     answer: dict[str, Any] = json.loads(output)[0]

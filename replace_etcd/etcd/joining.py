@@ -21,6 +21,7 @@ from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 POLL_SECONDS = 0.2
+WATCH_SECONDS = 5.0
 ADD_SECONDS = 60.0
 IMAGE_SECONDS = 90.0
 ENDED_BY_ITSELF = 1
@@ -92,6 +93,28 @@ async def wait_for_image(tools: Toolbox, survivors: Survivors, pins: Pins) -> Me
     except NoProgress as error:
         raise NotYet(str(error)) from error
     return found
+
+
+async def watch_new_pod(
+    tools: Toolbox, pins: Pins, holds: Callable[[Object], bool], *, seconds: float
+) -> Object | None:
+    """Wait a while for what Kubernetes announces of the new member's pod, since a poll of etcd costs an exec.
+
+    None if it has not come: the polls that follow find out why.
+    """
+    report_progress(f"waiting for pod {pins.replica}")
+    try:
+        return await tools.cluster.wait_for(
+            POD,
+            pins.replica,
+            pins.user_cluster,
+            lambda pod: pod is None or holds(pod),
+            seconds=min(seconds, WATCH_SECONDS),
+            exists=True,
+        )
+    except PASSING as error:
+        report_progress(f"waiting for pod {pins.replica}: {error}")
+        return None
 
 
 def find_member(members: list[Member], member_id: str) -> Member:

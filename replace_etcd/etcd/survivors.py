@@ -19,7 +19,15 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, NOBODY, Alarm, parse_alarms, parse_members
+from replace_etcd.etcd.etcdctl import (
+    ALARM_LIST,
+    ENDPOINT_STATUS,
+    MEMBER_LIST,
+    NOBODY,
+    Alarm,
+    parse_alarms,
+    parse_members,
+)
 from replace_etcd.etcd.health import read_statuses, unplanned_members
 from replace_etcd.gather import gather
 from replace_etcd.models.plan import Member, Pins, Survivor
@@ -43,7 +51,9 @@ class Survivors(EtcdClient):
 
     async def members(self, pins: Pins) -> list[Member]:
         """The member list that every survivor confirms; `NotYet` while they differ."""
-        return await self.agreed_members(pins, pods_of_survivors(pins))
+        pods = pods_of_survivors(pins)
+        etcd = await self.having_asked_through(pins, pods[0], MEMBER_LIST)
+        return await etcd.agreed_members(pins, pods)
 
     async def members_by_any(self, pins: Pins) -> list[Member]:
         """The member list as one survivor tells it: enough where a wrong answer does no harm."""
@@ -114,7 +124,9 @@ class Survivors(EtcdClient):
     async def must_be_healthy(self, pins: Pins) -> None:
         """Every survivor is the member of the plan, has a leader and answers; `NotYet` where it may soon."""
         pods = pods_of_survivors(pins)
-        health = await read_statuses(await self.having_asked_through(pins, pods[0]), pins, pods)
+        health = await read_statuses(
+            await self.having_asked_through(pins, pods[0], ENDPOINT_STATUS), pins, pods
+        )
         if others := unplanned_members(health, pins):
             raise PreconditionFailed("; ".join(others))
         for pod, answer in health.silent.items():

@@ -42,12 +42,17 @@ def verdict(pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: 
     return True, "", ""
 
 
-async def drain_verdicts(
-    tools: Toolbox, node: str, *, delete_emptydir_data: bool, force: bool, skip: set[str]
+async def pods_on(tools: Toolbox, node: str) -> list[Object]:
+    """Return the pods of all namespaces on a node."""
+    return await tools.cluster.find(POD, fields=f"spec.nodeName={node}")
+
+
+def drain_verdicts(
+    tools: Toolbox, pods: list[Object], *, delete_emptydir_data: bool, force: bool, skip: set[str]
 ) -> tuple[list[DrainedPod], list[str]]:
     """Return every pod on the node with its verdict, and what forbids the drain."""
     rows, forbidden = [], []
-    for pod in await tools.cluster.find(POD, fields=f"spec.nodeName={node}"):
+    for pod in pods:
         metadata = pod["metadata"]
         if metadata["uid"] in skip:
             continue
@@ -76,6 +81,7 @@ class Drain:
         self._order = order
         self._permit = permit
         self._skip = {*order.skip_uids, order.pins.pod_uid}
+        self._listed: dict[str, Object] = {}
         self._total = 0
         self._remaining: dict[str, str] = {}  # the pods that are not gone yet, and what each waits for
 
@@ -85,9 +91,11 @@ class Drain:
         The list is made once, as in kubectl: a pod that tolerates the cordon and comes back to the node is not evicted
         again.
         """
-        rows, forbidden = await drain_verdicts(
+        pods = await pods_on(self._tools, self._order.pins.node)
+        self._listed = {pod["metadata"]["uid"]: pod for pod in pods}
+        rows, forbidden = drain_verdicts(
             self._tools,
-            self._order.pins.node,
+            pods,
             delete_emptydir_data=self._order.delete_emptydir_data,
             force=self._order.force,
             skip=self._skip,
@@ -153,6 +161,7 @@ class Drain:
                 row.namespace,
                 lambda pod: pod is None or pod["metadata"]["uid"] != row.uid,
                 seconds=GONE_SECONDS,
+                after=self._listed[row.uid],
             )
         except NotYet as error:
             raise NotYet(

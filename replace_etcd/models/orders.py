@@ -39,6 +39,13 @@ class Fence(Successor):
         return generation < self.generation and generation not in self.unsettled
 
     @property
+    def is_undisturbed(self) -> bool:
+        """Whether the run goes forward, continues no other, and has seen every earlier order end with a result."""
+        return (
+            self.unsettled == [] and not self.goes_on and self.phase not in (Phase.HELD, Phase.ROLLING_BACK)
+        )
+
+    @property
     def goes_on(self) -> bool:
         """Whether the run continues an earlier one: it was reset, or has taken over a record."""
         return self.run_id != self.first_run_id or bool(self.previous_run_ids)

@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from replace_etcd.certificates import Certificate, expire_too_soon, parse_certificates, time_left
 from replace_etcd.cluster import Object
 from replace_etcd.errors import NotSent, PreconditionFailed, ReplacementError
+from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.pod_template import option
@@ -32,7 +33,8 @@ async def check_certificates(state: PreflightState) -> None:
     if not paths:
         state.findings.ok("certificates", "none, because etcd serves without TLS")
         return
-    answers = await gather(*(_cat(state, pod, paths) for pod in state.pods))
+    running = [name for name, pod in state.pods.items() if container_runs(pod, state.container)]
+    answers = await gather(*(_cat(state, pod, paths) for pod in running))
     found = sorted(
         {one for certificates, _ in answers for one in certificates}, key=lambda one: one.not_after
     )

@@ -10,7 +10,7 @@ from replace_etcd.cluster import POD, Eviction, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.disruption_budget import controller_of
-from replace_etcd.kubernetes.drain import drain_verdicts
+from replace_etcd.kubernetes.drain import drain_verdicts, pods_on
 from replace_etcd.kubernetes.eviction import evict_until_decided
 from replace_etcd.kubernetes.hosted_etcd import is_etcd_pod
 from replace_etcd.kubernetes.pod_template import is_ready
@@ -60,7 +60,7 @@ async def check_neighbours(state: PreflightState) -> None:
     """Name the etcd pods of other user clusters on this node: a failed node breaks one member of many."""
     node, name = state.node["metadata"]["name"], "other user clusters"
     try:
-        pods = await state.tools.cluster.find(POD, fields=f"spec.nodeName={node}")
+        pods = await pods_on(state.tools, node)
     except Forbidden:
         state.findings.warn(name, f"this worker may not list the pods on {node}", REPLICA_ONLY)
         return
@@ -102,9 +102,9 @@ async def check_drain(state: PreflightState) -> None:
         return
     request = state.request
     left_over = {state.stray_utility_uid} if state.stray_utility_uid else set()  # deleted before the drain
-    state.drained, forbidden = await drain_verdicts(
+    state.drained, forbidden = drain_verdicts(
         state.tools,
-        state.node["metadata"]["name"],
+        await pods_on(state.tools, state.node["metadata"]["name"]),
         delete_emptydir_data=request.delete_emptydir_data,
         force=request.force_drain,
         skip={state.pods[state.replica]["metadata"]["uid"], *left_over},

@@ -94,7 +94,8 @@ async def find_node(state: PreflightState) -> None:
     if wished is not None and wished != name and not state.is_removed:  # it may have moved since
         way_out = f"omit node from the request, or set it to {name}"
         state.findings.refuse("node", f"{state.replica} is on {name}, not on {wished}", way_out)
-    node = await state.tools.cluster.get(NODE, name)
+    nodes = await state.tools.cluster.find(NODE)  # a later check needs all of them
+    node = next((each for each in nodes if each["metadata"]["name"] == name), None)
     if node is None:
         state.node = deleted_node(name)
         return

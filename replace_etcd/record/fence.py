@@ -4,6 +4,9 @@ The record (a ConfigMap in the user cluster's namespace) says which run acts, in
 when its newest attempt may send changes. An attempt takes the record by compare-and-swap, and reads it again right
 before each change. The next attempt (a retry, a compensation) waits until that time has passed, unless the workflow
 has seen the end of the order that the record names (docs/contract.md, Fencing, 1 to 3).
+
+If no earlier attempt can be alive, a step may defer taking the record to its first change. The compare-and-swap is the
+check of that change then, and a worker that is lost before it leaves no lease to wait for.
 """
 
 import asyncio
@@ -59,6 +62,7 @@ class Attempt:
         self._written: tuple[Object, Record] | None = None
         self._lock = asyncio.Lock()
         self._unanswered = 0
+        self._is_deferred = False
 
     async def check_before_change(self, phase: Phase | None = None) -> None:
         """Read the record right before a change, or write it; `LockLost` if another attempt has it.
@@ -74,6 +78,8 @@ class Attempt:
         async with self._lock:
             if phase is not None:
                 await self._update({"phase": phase, "furthest": phase})
+            elif self._is_deferred:
+                await self.begin()
             elif self._lease and self._until - datetime.now(UTC) < LEFT_FOR_A_CHANGE:
                 await self._update({})
             else:
@@ -93,6 +99,12 @@ class Attempt:
             raise LockLost("this attempt has not taken the record")
         return self._written[1]
 
+    @property
+    def furthest(self) -> Phase:
+        """How far the replacement has come; the order of an undisturbed run tells as much as the record."""
+        fence = self._order.fence
+        return further(fence.furthest, fence.phase) if self._is_deferred else self.record.furthest
+
     def settled(self) -> None:
         """Say that a change was answered, in steps that wait for long between changes and may be stopped there."""
         self._unanswered -= 1
@@ -101,6 +113,18 @@ class Attempt:
     def nothing_under_way(self) -> bool:
         """Whether no change of this attempt can still take effect."""
         return not self._unanswered
+
+    async def begin_or_defer(self) -> None:
+        """Take the record now if an earlier attempt may be alive, or else right before the first change."""
+        self._is_deferred = self._order.fence.is_undisturbed and activity.info().attempt == 1
+        if not self._is_deferred:
+            await self.begin()
+
+    async def take_if_deferred(self) -> None:
+        """Take the record without a change: it says the phase, and a late attempt must not end with a result."""
+        async with self._lock:
+            if self._is_deferred:
+                await self.begin()
 
     async def begin(self, *, keep_phase: bool = False) -> Record | None:
         """Take the record after the lease of its last holder; return it as it was found.
@@ -119,13 +143,15 @@ class Attempt:
                 claim |= {"phase": record.phase, "furthest": record.furthest}
             with suppress(Conflict, RecordGone):
                 await self._write(config_map, record.model_copy(update=claim))
+                self._is_deferred = False
                 return record
 
     async def wait_for_turn(self) -> tuple[Object, Record]:
         """Return the record, once no earlier attempt can change anything; `LockLost` if this one is late."""
         config_map, record = self._as_left() or await self._read_or_create()
         await self._must_not_be_late(record)
-        if not self._order.fence.has_seen_the_end_of(record.run_id, record.generation):
+        has_ended = self._order.fence.has_seen_the_end_of(record.run_id, record.generation)
+        if not has_ended and record.attempt != self.token:  # its own, if only the answer was lost
             await wait_for_lease_end(record)
         return config_map, record
 
@@ -145,6 +171,7 @@ class Attempt:
 
         Without its token the rest of this attempt cannot use it again.
         """
+        self._is_deferred = False
         if self._written is None:
             return
         with suppress(ClusterError, Unreachable, LockLost, PreconditionFailed):
@@ -164,6 +191,8 @@ class Attempt:
 
     async def _update(self, fields: Mapping[str, object], until: datetime | None = None) -> None:
         """Write fields; the record is read again only if somebody has written it since this attempt did."""
+        if self._is_deferred:
+            await self.begin()
         written = self._written or await self.read()
         while True:
             config_map, record = written
@@ -244,11 +273,15 @@ class Attempt:
             raise LockLost(f"the record belongs to {record.workflow_id} (first run {record.first_run_id})")
 
     async def _read_or_create(self) -> tuple[Object, Record]:
-        """Read the record; if somebody deleted it, create it again, unless there is nothing to restore yet."""
+        """Read the record; if somebody deleted it, create it again, unless there is nothing to restore yet.
+
+        An attempt that has read the cluster already leaves that to the next one: only the record could tell that no
+        later step has changed what it read.
+        """
         try:
             return await self.read()
         except PreconditionFailed:
-            if self._order.fence.phase in BEFORE_THE_REMOVAL:
+            if self._order.fence.phase in BEFORE_THE_REMOVAL or self._is_deferred:
                 raise
         await self._must_still_run()
         with suppress(Conflict):
@@ -300,15 +333,19 @@ class _NamespaceIsGone(Exception):
 
 
 @asynccontextmanager
-async def fenced(tools: Toolbox, order: Order, *, changes: bool = True) -> AsyncIterator[Attempt]:
+async def fenced(
+    tools: Toolbox, order: Order, *, changes: bool = True, defer: bool = False
+) -> AsyncIterator[Attempt]:
     """Hold the record for one attempt; `changes` says whether it may change anything in the cluster.
 
+    With `defer` it may be taken only at the first change: for steps that do not read it, nor wait in a new phase.
     After an error it is released, unless a change may still be under way: then its lease has to run out.
     """
     attempt = Attempt(tools, order, changes=changes)
-    await attempt.begin()
+    await (attempt.begin_or_defer() if defer else attempt.begin())
     try:
         yield attempt
+        await attempt.take_if_deferred()
     except asyncio.CancelledError:
         if attempt.nothing_under_way:
             await attempt.end()

@@ -62,7 +62,7 @@ async def guarded_edit(
 @asynccontextmanager
 async def guarded_while_waiting(tools: Toolbox, attempt: Attempt, pins: Pins) -> AsyncIterator[None]:
     """Guard the edit while a step waits for others, if a member is removed and the new one is no voter yet."""
-    if attempt.namespace_is_gone or attempt.record.furthest not in MISSING_A_VOTER:
+    if attempt.namespace_is_gone or attempt.furthest not in MISSING_A_VOTER:
         yield
         return
     async with guarded_edit(tools, attempt, pins):

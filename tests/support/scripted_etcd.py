@@ -95,7 +95,7 @@ class ScriptedMember:
             return [{"HashKV": {"header": header, "hash": self.hash, "compact_revision": self.compacted}}]
         if words == "alarm list":
             return {"alarms": alarms}
-        return {"members": [_listed(number, number in learners) for number in self.listed]}
+        return {"header": header, "members": [_listed(number, number in learners) for number in self.listed]}
 
 
 def _listed(number: int, learner: bool) -> Any:

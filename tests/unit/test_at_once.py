@@ -4,7 +4,10 @@ import shlex
 import subprocess
 from collections import Counter
 
+import pytest
+
 from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import NotYet
 from replace_etcd.etcd.at_once import END, answers_in, in_one_command
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
@@ -86,3 +89,14 @@ async def test_where_another_member_answers_each_one_is_asked_in_its_own_pod() -
     await survivors.must_be_healthy(pins)
     assert etcd.execs == 4
     assert etcd.asked[-2:] == ["kube-etcd-0 endpoint status", "kube-etcd-2 endpoint status"]
+
+
+@pytest.mark.parametrize(("url", "execs"), [("https://kube-etcd-2:2379", 1), ("https://127.0.0.1:2379", 2)])
+async def test_each_survivor_confirms_the_member_list_itself(url: str, execs: int) -> None:
+    """By one exec, unless the first survivor answers at the other's URL."""
+    etcd = WithShell()
+    assert len(await Survivors(etcd.tools()).members(reached_at(url))) == 3
+    assert etcd.execs == execs
+    etcd.members[2].listed = (10, 12)
+    with pytest.raises(NotYet, match="do not agree"):
+        await Survivors(etcd.tools()).members(reached_at(url))

@@ -1,0 +1,118 @@
+"""A step of an undisturbed run takes the record at its first change, and is fenced as well as any other."""
+
+import dataclasses
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities.node import NodeActivities
+from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.errors import LockLost, RecordGone, Unreachable
+from replace_etcd.models.orders import Order, UncordonOrder
+from replace_etcd.models.phase import Phase
+from replace_etcd.record.fence import fenced
+from tests.support.activity_bench import SETTINGS, now
+from tests.support.stored_record import is_cordoned, read, write
+
+
+def undisturbed(bench, kind=Order, **changes):
+    order = bench.order(kind, Phase.DRAINING)
+    return order.model_copy(update={"fence": order.fence.model_copy(update={"unsettled": [], **changes})})
+
+
+async def holder(bench):
+    return (await read(bench))[1].generation
+
+
+async def in_a_step(bench, order, block, number=1):
+    async def step():
+        async with fenced(bench.tools, order, defer=True) as attempt:
+            return await block(attempt)
+
+    environment = ActivityEnvironment()
+    environment.info = dataclasses.replace(environment.info, attempt=number)
+    return await environment.run(step)
+
+
+async def test_there_is_no_lease_before_the_first_change(bench):
+    await bench.claim()
+
+    async def changes(attempt):
+        assert await holder(bench) == 1
+        await attempt.check_before_change()
+        _, record = await read(bench)
+        assert (record.generation, record.attempt, record.until > now()) == (2, attempt.token, True)
+
+    await in_a_step(bench, undisturbed(bench), changes)
+
+
+async def test_a_step_without_a_change_still_writes_its_phase(bench):
+    await bench.claim()
+    await bench.run(NodeActivities(bench.tools).uncordon_node, undisturbed(bench, UncordonOrder))
+    _, record = await read(bench)
+    assert (record.generation, record.phase) == (2, Phase.DRAINING)
+
+
+@pytest.mark.parametrize(
+    ("changes", "number"),
+    [
+        ({}, 2),
+        ({"unsettled": [1]}, 1),
+        ({"unsettled": None}, 1),
+        ({"previous_run_ids": ["earlier"]}, 1),
+        ({"phase": Phase.ROLLING_BACK}, 1),
+        ({"phase": Phase.HELD}, 1),
+    ],
+)
+async def test_after_any_disturbance_the_record_is_taken_before_anything_is_read(bench, changes, number):
+    await bench.claim()
+    assert await in_a_step(bench, undisturbed(bench, **changes), lambda _: holder(bench), number) == 2
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [
+        {"generation": 3},
+        {"generation": 2, "attempt_number": 2},
+        {"first_run_id": "other"},
+        {"taken_by_hand": "ann"},
+    ],
+)
+async def test_nothing_is_changed_if_another_has_taken_the_record(bench, meanwhile):
+    await bench.claim()
+    await write(bench, **meanwhile)
+    with pytest.raises(LockLost):
+        await bench.run(NodeActivities(bench.tools).cordon_node, undisturbed(bench))
+    assert not await is_cordoned(bench)
+
+
+async def test_a_deleted_record_is_created_again_only_by_an_attempt_that_has_read_nothing_yet(bench):
+    await bench.claim()
+    config_map, _ = await read(bench)
+    place = (CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster)
+    await bench.cluster.delete(*place, uid=config_map["metadata"]["uid"])
+    order = undisturbed(bench, phase=Phase.CLEANING)
+    with pytest.raises(RecordGone):
+        await in_a_step(bench, order, lambda attempt: attempt.check_before_change())
+    assert await bench.cluster.get(*place) is None
+    assert await in_a_step(bench, order, lambda _: holder(bench), 2) == 2
+
+
+async def test_an_attempt_does_not_wait_for_its_own_lease_after_a_lost_answer(bench, monkeypatch):
+    await bench.claim()
+    replace = bench.tools.cluster.replace
+
+    async def unanswered(*arguments):
+        await replace(*arguments)
+        raise Unreachable("no answer")
+
+    async def tries_twice(attempt):
+        with monkeypatch.context() as patch:
+            patch.setattr(bench.tools.cluster, "replace", unanswered)
+            with pytest.raises(Unreachable):
+                await attempt.check_before_change()
+        _, first = await read(bench)
+        await attempt.check_before_change()
+        assert attempt.record.updated_at < first.until
+
+    await in_a_step(bench, undisturbed(bench), tries_twice)
