@@ -38,7 +38,7 @@ CHEAP_PROBE = {"tcpSocket": {"port": METRICS_PORT}, "timeoutSeconds": 10}
 MADE_AT_ONCE = 10
 FEWEST = 8
 """More than are replaced at once, and the two that lose their quorum."""
-WITHIN = 3600.0
+WITHIN = 7200.0
 LOOK_EVERY = 0.5
 TASK_QUEUE = "replace-etcd"
 
@@ -91,7 +91,7 @@ async def _made(scene: Scene, number: int) -> list[AnotherUserCluster]:
 
 async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machine) -> DeadNode:
     *waiting_last, without_quorum = others
-    await without_quorum.destroy(SURVIVOR)
+    await without_quorum.destroy(SURVIVOR, for_good=True)
     await scene.lab.start_traffic()
     await scene.lab.power_off(NODE)
     while (await scene.lab.status()).nodes[NODE]:  # noqa: ASYNC110 - only the lab tells
@@ -103,7 +103,7 @@ async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machi
     began = time.monotonic()
     await run.execute_update("approve", {"approver": "benchmark"})
     victim = await _last_to_come(run, waiting_last)
-    await victim.destroy(SURVIVOR)
+    await victim.destroy(SURVIVOR, for_good=True)
     say(f"{victim.namespace} has lost its quorum, too; now the worker is killed")
     await scene.worker.kill()
     await scene.worker.start()
@@ -111,6 +111,9 @@ async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machi
     wall = time.monotonic() - began
     failed_after = await _failed_on_page(scene)
     say(f"{result.reason}; {failed_after} have failed on the page")
+    left = {each.user_cluster for each in result.replicas if each.outcome is not Outcome.REPLACED}
+    if left != (wanted := {victim.namespace, without_quorum.namespace}):
+        raise RuntimeError(f"only {sorted(wanted)} had to be refused, but not replaced are: {sorted(left)}")
     report = await scene.judgement()
     for one in others:
         if one not in (victim, without_quorum):

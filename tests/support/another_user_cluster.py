@@ -61,9 +61,14 @@ class AnotherUserCluster:
         await _until(self.serves)
         await _until(self._has_written)
 
-    async def destroy(self, replica: str) -> None:
-        """Break a member: emptied, it is refused by the others at its start."""
-        script = "rm -rf /var/lib/etcd/member; kill 1"
+    async def destroy(self, replica: str, *, for_good: bool = False) -> None:
+        """Break a member: emptied, it is refused at its start by others that answer in time.
+
+        One that is broken `for_good` cannot open its database, whatever the others do.
+        """
+        data = "/var/lib/etcd/member"
+        damage = f"rm {data}/snap/db; mkdir {data}/snap/db" if for_good else f"rm -rf {data}"
+        script = f"{damage}; kill 1"
         with suppress(OutcomeUnknown):
             await self._cluster.execute(
                 self.namespace, replica, SETTINGS.container, ["/bin/sh", "-c", script], seconds=20
