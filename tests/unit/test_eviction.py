@@ -72,7 +72,7 @@ def nobody_else(monkeypatch: pytest.MonkeyPatch) -> None:
     """The record is this attempt's, and the pauses between probes are short."""
 
     @asynccontextmanager
-    async def fenced(*_: object) -> AsyncIterator[Held]:
+    async def fenced(*_: object, **_options: bool) -> AsyncIterator[Held]:
         yield Held()
 
     monkeypatch.setattr(node, "fenced", fenced)

@@ -153,7 +153,7 @@ async def test_the_step_before_the_eviction_fails_with_what_to_copy(monkeypatch:
     """And so does the run: its time is over during an attempt that has nothing to say yet."""
 
     @asynccontextmanager
-    async def fenced(*_: object) -> AsyncIterator[Any]:
+    async def fenced(*_: object, **_options: bool) -> AsyncIterator[Any]:
         yield AsyncMock(settled=Mock())
 
     monkeypatch.setattr(steps, "fenced", fenced)
