@@ -167,7 +167,7 @@ class NodeActivities:
                 partial(self._evict, attempt, pins),
                 partial(self._survivors.must_be_silent, pins, seconds=LAST_PROBE_SECONDS),
             )
-            if not eviction.admitted and pins.is_removed:
+            if not eviction.admitted and (pins.is_removed or pins.in_its_turn):
                 # The strict budget, which protects the survivors now, would also block this eviction for ever.
                 await self._delete(pins)
             elif not eviction.admitted:

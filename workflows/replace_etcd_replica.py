@@ -74,6 +74,7 @@ class ReplaceEtcdReplica:
         self._request: ReplacementRequest
         self._parent: Parent | None = None
         self._utility_pods_lost = 0
+        self._has_left_a_volume = False
         self._silent_since: datetime | None = None
 
     @workflow.run
@@ -315,12 +316,13 @@ class ReplaceEtcdReplica:
         await steps.run(
             Volume.release_volume_claim, f"keep {pins.volume_to_leave}, and make {pins.claim} anew"
         )
+        self._has_left_a_volume = True
         return await self._make_plan_again()
 
     async def _free_the_volume(self, pins: Pins) -> UtilityPodReady:
         """Steps 2 to 4 and 6 of the runbook, each with its way back."""
         steps = self._steps
-        if steps.removal.is_removed:  # nobody may evict a survivor now: the strict budget comes first
+        if self._follows_a_removal(pins):  # nobody may evict a survivor now: the strict budget comes first
             await self._protect_survivors()
         await steps.run(Template.join_existing_on_delete, "flag existing and OnDelete, in one patch")
 
@@ -337,8 +339,19 @@ class ReplaceEtcdReplica:
         await steps.run(Node.wait_until_failed_pod_is_gone, f"wait until {pins.replica} has ended")
         return utility
 
+    def _follows_a_removal(self, pins: Pins) -> bool:
+        """Whether this member is removed, or another one before it."""
+        if self._steps.removal.is_removed:
+            return True
+        return pins.in_its_turn and workflow.patched("the-budget-stays-after-a-removal")
+
     def _needs_node(self, pins: Pins) -> bool:
-        """Whether no other replacement may have the node meanwhile."""
+        """Whether no other replacement may have the node meanwhile.
+
+        Replicas that have left a dead node share the new one: they neither drain it nor delete a budget.
+        """
+        if self._has_left_a_volume and pins.is_removed and workflow.patched("the-new-node-is-shared"):
+            return False
         shares = self._request.pod_disruption_budget is not PdbMode.DELETE and not self._drains_node(pins)
         return not shares and not pins.volume_to_leave
 
@@ -358,7 +371,7 @@ class ReplaceEtcdReplica:
     async def _evict_failed_pod(self, pins: Pins) -> None:
         """Step 2 of the runbook, and the beginning of step 4: the budget is missing only during the eviction."""
         steps, seen_at = self._steps, None
-        if self._deletes_budget(pins) and not steps.removal.is_removed:
+        if self._deletes_budget(pins) and not self._follows_a_removal(pins):
             seen = await steps.run(
                 Node.watch_failed_member,
                 f"check that {pins.replica} still fails",

@@ -14,7 +14,7 @@ from temporalio.testing import ActivityEnvironment
 from activities import node
 from activities.node import NodeActivities
 from replace_etcd.cluster import PDB, POD, Eviction, Object
-from replace_etcd.errors import Conflict, PreconditionFailed, Recovered
+from replace_etcd.errors import ClusterError, Conflict, PreconditionFailed, Recovered
 from replace_etcd.etcd import survivors
 from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, still_to_watch
 from replace_etcd.etcd.survivors import pause_before_next_probe
@@ -115,6 +115,16 @@ async def test_where_the_budget_has_to_stay_the_failed_pod_is_deleted_after_the_
     with pytest.raises(Recovered) if recovers else nullcontext():
         await world.evict()
     assert (world.evicted, world.deleted) == ([], [] if recovers else [f"{PINS.replica} {PINS.pod_uid}"])
+
+
+@pytest.mark.parametrize("in_its_turn", [False, True])
+async def test_a_refused_pod_is_deleted_only_after_a_removal(in_its_turn: bool) -> None:
+    world = World()
+    world.pins = PINS.model_copy(update={"in_its_turn": in_its_turn})
+    world.answers = [Eviction(admitted=False, status=429)]
+    with nullcontext() if in_its_turn else pytest.raises(ClusterError):
+        await world.evict()
+    assert world.deleted == ([f"{PINS.replica} {PINS.pod_uid}"] if in_its_turn else [])
 
 
 async def test_a_survivor_that_moved_stops_the_eviction_right_after_the_watch_too() -> None:

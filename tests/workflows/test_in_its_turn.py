@@ -79,7 +79,6 @@ async def test_a_stop_after_the_first_change_lets_it_finish(scripted: ScriptedWo
 
 
 async def test_a_member_that_answers_again_is_left_at_once(scripted: ScriptedWorker) -> None:
-    """The budget is missing meanwhile."""
     scripted.script.answers |= {"preflight": Preflighted(plan=in_its_turn()), "settle_removal": NOT_SENT}
     scripted.script.always["evict_failed_pod"] = ApplicationError("it answers again", type="Recovered")
     guarding = scripted.script.block("stand_guard")
@@ -113,3 +112,11 @@ async def test_an_earlier_release_says_only_that_it_was_not_sent(scripted: Scrip
     await scripted.start()
     await asyncio.wait_for(guarding.wait(), 30)
     assert "restore_flag_and_strategy" not in scripted.script.calls
+
+
+async def test_the_survivors_keep_a_budget(scripted: ScriptedWorker) -> None:
+    scripted.script.answers["preflight"] = Preflighted(plan=in_its_turn())
+    assert (await (await scripted.start()).result()).outcome == "replaced"
+    calls = scripted.script.calls
+    assert "delete_pod_disruption_budget" not in calls
+    assert calls.index("protect_survivors") < calls.index("evict_failed_pod")
