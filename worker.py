@@ -15,7 +15,7 @@ import structlog
 from pydantic import ValidationError
 from temporalio.client import Client
 from temporalio.service import RPCError
-from temporalio.worker import Interceptor, UnsandboxedWorkflowRunner, Worker
+from temporalio.worker import Interceptor, PollerBehaviorAutoscaling, UnsandboxedWorkflowRunner, Worker
 
 from activities.audit_log import AuditActivities
 from activities.data_directory import DataDirectoryActivities
@@ -129,6 +129,8 @@ async def working(
         # for each task and payload, and imports the workflow's modules anew for each run.
         workflow_runner=UnsandboxedWorkflowRunner(),
         max_concurrent_activities=settings.max_concurrent_activities,
+        # With too few pollers the backlog is one of workflow tasks, where the priorities of the steps do not count.
+        workflow_task_poller_behavior=PollerBehaviorAutoscaling(minimum=2, initial=5, maximum=50),
         workflow_failure_exception_types=[ValidationError],
         **common,
     )
