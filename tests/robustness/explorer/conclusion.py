@@ -104,10 +104,12 @@ class Conclusion:
 
     async def _running(self) -> list[str]:
         """Every run for this user cluster. Visibility lags behind, so the newest run is asked for itself."""
-        place, listing = self._system.place, self._system.client.list_workflows(OPEN)
-        found = {item.id async for item in listing if place.namespace in item.id.split(".")}
-        newest = await newest_run(self._system)
+        place, newest = self._system.place, await newest_run(self._system)
         self._length = newest.run_id, newest.history_length
+        if is_running(newest) and newest.typed_search_attributes.get(PHASE) != Phase.HELD:
+            return [place.workflow_id]  # the others can wait: to list them is most of Temporal's work here
+        listing = self._system.client.list_workflows(OPEN)
+        found = {item.id async for item in listing if place.namespace in item.id.split(".")}
         return sorted(found | ({place.workflow_id} if is_running(newest) else set()))
 
     async def _let_go_on(self, workflow_id: str) -> None:
