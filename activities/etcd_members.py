@@ -76,7 +76,7 @@ class EtcdMemberActivities:
         """
         pins, attempt = order.pins, Attempt(self._tools, order)
         try:
-            record = await attempt.begin()
+            record = await (attempt.begin_or_defer() if _is_the_first(order) else attempt.begin())
         except PreconditionFailed as error:  # the record is gone, and with it any sign of an earlier attempt
             raise _not_removed(error, may_be_sent=not _is_the_first(order)) from error
         is_sent = record is not None and record.furthest is Phase.REMOVING
@@ -298,12 +298,14 @@ class EtcdMemberActivities:
     async def wait_for_voter(self, order: NewMemberOrder) -> MembersSeen:
         """Wait until the new member is a started voter that answers by itself, in a Ready pod with `existing`.
 
-        It changes nothing; it has the record so that the edit of the template is watched meanwhile. `NoProgress`
-        as for the promotion.
+        It changes nothing, unless somebody reverts the edit of the template. `NoProgress` as for the promotion.
         """
         pins, new_id = order.pins, order.new_member_id
         members: list[Member] = []
-        async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
+        async with (
+            fenced(self._tools, order, defer=True, writes_phase=False) as attempt,
+            guarded_edit(self._tools, attempt, pins),
+        ):
             ready = await watch_new_pod(self._tools, pins, is_ready, seconds=order.patience_seconds)
 
             async def is_healthy(progress: Progress) -> bool:

@@ -53,15 +53,17 @@ class PodDisruptionBudgetActivities:
 
         If an earlier run, which this one continues, has deleted or changed the budget, that run's backup is kept.
         """
-        async with fenced(self._tools, order) as attempt:
-            budget = await self._read(order)
-            record = attempt.record
+        async with fenced(self._tools, order, defer=True) as attempt:
+            budget, recorded = await self._read(order), None
+            if budget is None or is_temporary(budget):
+                await attempt.take_if_deferred()
+                recorded = attempt.record.backup
             uid = budget["metadata"]["uid"] if budget else None
-            if uid != order.pins.pdb_uid and not is_ours_to_restore(budget, record.backup):
+            if uid != order.pins.pdb_uid and not is_ours_to_restore(budget, recorded):
                 raise PreconditionFailed(
                     f"PodDisruptionBudget {order.pins.pdb} was deleted or re-created since the plan was made: uid {uid}"
                 )
-            backup = backup_of(budget, record.backup)
+            backup = backup_of(budget, recorded)
             await attempt.write_down(backup=backup)
         return BackedUp(
             backup=backup, note=f"{backup.manifest['spec']}" if backup.manifest else "there is no budget"

@@ -70,13 +70,15 @@ class RestartActivities:
             # Or the pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, pins)
             pods = await pods_of(self._tools, stateful_set)
+            nodes: dict[str, Object | None] = {}
             for pod in pods:
                 if flag_in_pod(pod, pins) == pins.flag.existing:
-                    voters = await self._may_restart(pins, pod, stateful_set, pods)
+                    nodes[pod["spec"].get("nodeName")] = await self._wait_for_node(pod)
+                    voters = await self._wait_for_all(pins, stateful_set, pods)
                     await self._restart(attempt, pins, pod, voters)
                     restarted.append(pod["metadata"]["name"])
             await self._wait_for_all(pins, stateful_set, pods)
-            await release_node(self._tools, attempt, pins)
+            await release_node(self._tools, attempt, pins, found=nodes.get(pins.node))
         return Done(note=f"restarted: {', '.join(restarted) or 'none'}")
 
     @step(attempt=180, waits=True, gives_back=True, priority=FIRST)
@@ -149,7 +151,8 @@ class RestartActivities:
         await release_node(self._tools, attempt, pins)
         try:
             async with asyncio.timeout(COSTS_NOTHING_SECONDS):
-                voters = await self._may_restart(pins, pod, stateful_set)
+                await self._wait_for_node(pod)
+                voters = await self._wait_for_all(pins, stateful_set)
         except (TimeoutError, NotYet):
             why = (
                 f"{pins.replica} runs with {pins.flag.existing} and is not restarted: not every voter is healthy, "
@@ -164,13 +167,6 @@ class RestartActivities:
         """Its volume is held by the utility Pod, which is to go after this: to wait for a pod would be for ever."""
         claim = await self._tools.cluster.get(CLAIM, pins.claim, pins.user_cluster)
         return claim is not None and "deletionTimestamp" in claim["metadata"]
-
-    async def _may_restart(
-        self, pins: Pins, pod: Object, stateful_set: Object, pods: Sequence[Object] = ()
-    ) -> dict[str, MemberStatus]:
-        """Wait until a restart costs no voter that is needed; returns all of them, each by its pod."""
-        await self._wait_for_node(pod)
-        return await self._wait_for_all(pins, stateful_set, pods)
 
     async def _restart(
         self, attempt: Attempt, pins: Pins, pod: Object, voters: dict[str, MemberStatus]
@@ -189,7 +185,7 @@ class RestartActivities:
             after=pod,
         )
 
-    async def _wait_for_node(self, pod: Object) -> None:
+    async def _wait_for_node(self, pod: Object) -> Object | None:
         """A pod that is deleted while its node is cordoned does not come back, and its voter would be missing."""
         name = pod["spec"].get("nodeName")
         if name is None:
@@ -197,7 +193,7 @@ class RestartActivities:
         report_progress(
             f"waiting until {name} is schedulable: pod {pod['metadata']['name']} is restarted there"
         )
-        await self._tools.cluster.wait_for(
+        return await self._tools.cluster.wait_for(
             NODE,
             name,
             None,

@@ -60,7 +60,9 @@ class UtilityPodActivities:
         pins = order.pins
         name = self.name(pins)
         async with fenced(self._tools, order, defer=True) as attempt:
-            pod = await self._tools.cluster.get(POD, name, pins.user_cluster)
+            # One that has come since the preflight is a conflict, and the next attempt reads it.
+            expects_none = attempt.is_deferred and not pins.stray_utility_uid
+            pod = None if expects_none else await self._tools.cluster.get(POD, name, pins.user_cluster)
             if pod is not None and self._is_left_over(pod, order):
                 # Somebody has confirmed that the node is off whose volume is left: a Pod there would never end.
                 await self._delete(attempt, pod, grace=0 if pins.volume_to_leave else 1)

@@ -35,7 +35,7 @@ class VerificationActivities:
         """
         pins = order.pins
         survivors = pods_of_survivors(pins)
-        async with fenced(self._tools, order):
+        async with fenced(self._tools, order, changes=False):
             health, objects = await gather(
                 read_health(self._survivors, pins, [pins.replica, *survivors], listed_by=survivors),
                 self._objects(pins),

@@ -139,22 +139,25 @@ class EtcdClient:
         answers = await gather(*(self._ask_at_once(place, pod, asked) for pod, asked in questions.items()))
         return EtcdClient(self._tools, {**self._known, **dict(zip(questions, answers, strict=True))})
 
-    async def having_asked_through(self, pins: Pins, pod: str, question: list[str]) -> "EtcdClient":
+    async def having_asked_through(
+        self, pins: Pins, pod: str, question: list[str], *, own: list[str] | None = None
+    ) -> "EtcdClient":
         """Ask a pod's own member and the survivors for their status or member list, by one exec in that pod.
 
         The client that is returned knows the answers. It asks a member in its own pod if that did not answer here, or
-        if another one answered at its URL.
+        if another one answered at its URL. With `own`, the pod's own member is asked that instead.
         """
         tools, others = self._tools, [each for each in pins.survivors if each.pod != pod]
         reachable = pins.user_cluster not in tools.without_shell | tools.asked_apart
-        allowed = not needs_client_pod(pins, question)
+        questions = {pod: own or question} | {each.pod: question for each in others}
+        allowed = not any(needs_client_pod(pins, asked) for asked in questions.values())
         if not (reachable and allowed and all(survivor.client_urls for survivor in others)):
             return self
         access = pins.etcdctl or documented_access(tools.settings)
         endpoints = {pod: access.endpoint_in(pod)} | {each.pod: each.client_urls[0] for each in others}
         commands = [
-            etcdctl(question, access, endpoint=endpoint, seconds=THROUGH_SECONDS)
-            for endpoint in endpoints.values()
+            etcdctl(questions[of], access, endpoint=endpoint, seconds=THROUGH_SECONDS)
+            for of, endpoint in endpoints.items()
         ]
         try:
             answers = await self._run_at_once(pins, pod, commands, seconds=THROUGH_SECONDS * len(commands))
@@ -162,7 +165,7 @@ class EtcdClient:
             return self
         planned = {survivor.pod: survivor.member_id for survivor in others}
         known: dict[str, Known] = {
-            of: {tuple(question): answer}
+            of: {tuple(questions[of]): answer}
             for of, answer in zip(endpoints, answers, strict=False)
             if answer.exit_code == 0 and planned.get(of) in (None, who_answered(answer.stdout))
         }

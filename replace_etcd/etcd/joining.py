@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import NoProgress, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
 from replace_etcd.etcd.answers import words_of
-from replace_etcd.etcd.etcdctl import MemberStatus, same_member
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST, MemberStatus, same_member
 from replace_etcd.etcd.progress import PASSING, Progress, wait_until
-from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.cordon import keep_cordoned
 from replace_etcd.kubernetes.missing_pod import way_to_create, why_missing
@@ -151,10 +151,11 @@ async def serving_members(
     survivors: Survivors, pins: Pins, member_id: str, progress: Progress
 ) -> list[Member]:
     """The member list on which all agree, once the new member is a started voter that answers by itself; else empty."""
-    members = await survivors.members(pins)
+    etcd = await survivors.having_asked_through(pins, pins.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
+    members = await etcd.agreed_members(pins, pods_of_survivors(pins))
     member = find_member(members, member_id)
     progress.see("started" if member.started else "listed")  # also where it does not answer yet
-    status = await survivors.status(pins, pins.replica)
+    status = await etcd.status(pins, pins.replica)
     report_progress(
         f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}"
     )

@@ -71,7 +71,12 @@ def cordon(node: Object, holder: str, *, adopt: bool = False) -> tuple[Patch, st
 
 
 async def release_node(
-    tools: Toolbox, permit: ChangePermit, pins: Pins, *, keep_exclusive: bool = False
+    tools: Toolbox,
+    permit: ChangePermit,
+    pins: Pins,
+    *,
+    keep_exclusive: bool = False,
+    found: Object | None = None,
 ) -> None:
     """Remove this user cluster's annotations from the node; a node that is gone, or another one, is left alone."""
     holder = HOLDER_PREFIX + pins.user_cluster
@@ -81,7 +86,7 @@ async def release_node(
             return []
         return uncordon(node, holder, keep_exclusive=keep_exclusive)[0]
 
-    await guarded_patch(tools, permit, NODE, pins.node, None, change=decide)
+    await guarded_patch(tools, permit, NODE, pins.node, None, change=decide, found=found)
 
 
 def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:

@@ -1,6 +1,6 @@
 """Preflight, first part: the admin cluster, the user cluster and its objects."""
 
-from replace_etcd.cluster import CONFIG_MAP, SECRET, STATEFUL_SET, USER_CLUSTER, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.certificate_volumes import certificate_volumes, secrets_of
 from replace_etcd.kubernetes.config_maps import read_config_maps
@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.flag_in_config_map import (
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.hosted_etcd import container_name, is_of_runbook, too_few
 from replace_etcd.kubernetes.pod_template import NotFound, nothing_to_edit
-from replace_etcd.kubernetes.stateful_set import pods_of, stateful_set_name
+from replace_etcd.kubernetes.stateful_set import owned_pods, stateful_set_name
 from replace_etcd.kubernetes.user_cluster import unclear_conditions, work_under_way
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.preflight.access import NO_QUORUM
@@ -54,7 +54,8 @@ async def check_objects(state: PreflightState) -> None:
         return
     if state.owner_not_read and is_of_runbook(stateful_set, state.tools.settings.stateful_set):
         findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
-    state.pods = {pod["metadata"]["name"]: pod for pod in await pods_of(state.tools, stateful_set)}
+    pods = await state.tools.cluster.find(POD, state.namespace)  # later checks need all of them
+    state.pods = {pod["metadata"]["name"]: pod for pod in owned_pods(pods, stateful_set)}
     evidence = f"{state.namespace}/{state.stateful_set_name}, {stateful_set['spec']['replicas']} replicas"
     findings.ok("StatefulSet", evidence)
     await _find_flag(state)

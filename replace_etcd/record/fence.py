@@ -62,7 +62,8 @@ class Attempt:
         self._written: tuple[Object, Record] | None = None
         self._lock = asyncio.Lock()
         self._unanswered = 0
-        self._is_deferred = False
+        self.is_deferred = False
+        """Whether it has yet to take the record, which only the first attempt in an undisturbed run may."""
 
     async def check_before_change(self, phase: Phase | None = None) -> None:
         """Read the record right before a change, or write it; `LockLost` if another attempt has it.
@@ -78,7 +79,7 @@ class Attempt:
         async with self._lock:
             if phase is not None:
                 await self._update({"phase": phase, "furthest": phase})
-            elif self._is_deferred:
+            elif self.is_deferred:
                 await self.begin()
             elif self._lease and self._until - datetime.now(UTC) < LEFT_FOR_A_CHANGE:
                 await self._update({})
@@ -103,7 +104,7 @@ class Attempt:
     def furthest(self) -> Phase:
         """How far the replacement has come; the order of an undisturbed run tells as much as the record."""
         fence = self._order.fence
-        return further(fence.furthest, fence.phase) if self._is_deferred else self.record.furthest
+        return further(fence.furthest, fence.phase) if self.is_deferred else self.record.furthest
 
     def settled(self) -> None:
         """Say that a change was answered, in steps that wait for long between changes and may be stopped there."""
@@ -114,20 +115,21 @@ class Attempt:
         """Whether no change of this attempt can still take effect."""
         return not self._unanswered
 
-    async def begin_or_defer(self) -> None:
-        """Take the record now if an earlier attempt may be alive, or else right before the first change."""
-        self._is_deferred = self._order.fence.is_undisturbed and activity.info().attempt == 1
-        if not self._is_deferred:
-            await self.begin()
+    async def begin_or_defer(self) -> Record | None:
+        """As `begin` if an earlier attempt may be alive; else None, and the first change takes the record."""
+        self.is_deferred = self._order.fence.is_undisturbed and activity.info().attempt == 1
+        return None if self.is_deferred else await self.begin()
 
     async def take_if_deferred(self) -> None:
         """Take the record without a change: it says the phase, and a late attempt must not end with a result."""
         async with self._lock:
-            if self._is_deferred:
+            if self.is_deferred:
                 await self.begin()
 
-    async def begin(self, *, keep_phase: bool = False) -> Record | None:
-        """Take the record after the lease of its last holder; return it as it was found.
+    async def begin(
+        self, *, keep_phase: bool = False, fields: Mapping[str, object] | None = None
+    ) -> Record | None:
+        """Take the record after the lease of its last holder, and write `fields`; return it as it was found.
 
         None if the namespace is gone and the record with it: nobody can hold it, or change anything there.
         """
@@ -138,12 +140,12 @@ class Attempt:
             except _NamespaceIsGone:
                 self.namespace_is_gone = True
                 return None
-            claim = self._claim(record)
+            claim = {**self._claim(record), **(fields or {})}
             if keep_phase:
                 claim |= {"phase": record.phase, "furthest": record.furthest}
             with suppress(Conflict, RecordGone):
                 await self._write(config_map, record.model_copy(update=claim))
-                self._is_deferred = False
+                self.is_deferred = False
                 return record
 
     async def wait_for_turn(self) -> tuple[Object, Record]:
@@ -171,7 +173,7 @@ class Attempt:
 
         Without its token the rest of this attempt cannot use it again.
         """
-        self._is_deferred = False
+        self.is_deferred = False
         if self._written is None:
             return
         with suppress(ClusterError, Unreachable, LockLost, PreconditionFailed):
@@ -183,6 +185,7 @@ class Attempt:
 
         For a workflow of an earlier release, which does not tell, it is released.
         """
+        self.is_deferred = False
         if self._order.fence.unsettled is None:
             await self.end()
         elif self._written is not None:
@@ -191,8 +194,9 @@ class Attempt:
 
     async def _update(self, fields: Mapping[str, object], until: datetime | None = None) -> None:
         """Write fields; the record is read again only if somebody has written it since this attempt did."""
-        if self._is_deferred:
-            await self.begin()
+        if self.is_deferred:
+            await self.begin(fields=fields)
+            return
         written = self._written or await self.read()
         while True:
             config_map, record = written
@@ -281,7 +285,7 @@ class Attempt:
         try:
             return await self.read()
         except PreconditionFailed:
-            if self._order.fence.phase in BEFORE_THE_REMOVAL or self._is_deferred:
+            if self._order.fence.phase in BEFORE_THE_REMOVAL or self.is_deferred:
                 raise
         await self._must_still_run()
         with suppress(Conflict):
@@ -334,18 +338,20 @@ class _NamespaceIsGone(Exception):
 
 @asynccontextmanager
 async def fenced(
-    tools: Toolbox, order: Order, *, changes: bool = True, defer: bool = False
+    tools: Toolbox, order: Order, *, changes: bool = True, defer: bool = False, writes_phase: bool = True
 ) -> AsyncIterator[Attempt]:
     """Hold the record for one attempt; `changes` says whether it may change anything in the cluster.
 
     With `defer` it may be taken only at the first change: for steps that do not read it, nor wait in a new phase.
+    A step without a change takes it at its end then, if it `writes_phase`.
     After an error it is released, unless a change may still be under way: then its lease has to run out.
     """
     attempt = Attempt(tools, order, changes=changes)
     await (attempt.begin_or_defer() if defer else attempt.begin())
     try:
         yield attempt
-        await attempt.take_if_deferred()
+        if writes_phase:
+            await attempt.take_if_deferred()
     except asyncio.CancelledError:
         if attempt.nothing_under_way:
             await attempt.end()

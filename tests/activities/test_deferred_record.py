@@ -5,9 +5,10 @@ import dataclasses
 import pytest
 from temporalio.testing import ActivityEnvironment
 
+from activities.etcd_members import EtcdMemberActivities
 from activities.node import NodeActivities
 from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import LockLost, RecordGone, Unreachable
+from replace_etcd.errors import LockLost, RecordGone, RemovalDidNotStart, Unreachable
 from replace_etcd.models.orders import Order, UncordonOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.record.fence import fenced
@@ -51,6 +52,19 @@ async def test_a_step_without_a_change_still_writes_its_phase(bench):
     await bench.run(NodeActivities(bench.tools).uncordon_node, undisturbed(bench, UncordonOrder))
     _, record = await read(bench)
     assert (record.generation, record.phase) == (2, Phase.DRAINING)
+
+
+async def test_a_wait_in_the_same_phase_leaves_the_record_alone(bench):
+    await bench.claim()
+
+    async def waits():
+        async with fenced(bench.tools, undisturbed(bench), defer=True, writes_phase=False) as attempt:
+            pass
+        with pytest.raises(LockLost):  # what is left of it may not take the record later
+            await attempt.check_before_change()
+
+    await ActivityEnvironment().run(waits)
+    assert await holder(bench) == 1
 
 
 @pytest.mark.parametrize(
@@ -116,3 +130,46 @@ async def test_an_attempt_does_not_wait_for_its_own_lease_after_a_lost_answer(be
         assert attempt.record.updated_at < first.until
 
     await in_a_step(bench, undisturbed(bench), tries_twice)
+
+
+class Sent(Exception):
+    """The command that removes the member."""
+
+
+async def remove(bench, monkeypatch, during_the_checks):
+    async def must_be_safe(*_):
+        await during_the_checks()
+        return False
+
+    async def send(*_):
+        raise Sent
+
+    steps = EtcdMemberActivities(bench.tools)
+    monkeypatch.setattr(steps, "_must_be_safe", must_be_safe)
+    monkeypatch.setattr(steps._etcd, "run_in_any", send)
+    await bench.claim()
+    await bench.run(steps.remove_member, undisturbed(bench))
+
+
+async def test_the_removal_takes_the_record_after_its_checks_and_before_its_command(bench, monkeypatch):
+    async def has_no_lease():
+        assert await holder(bench) == 1
+
+    with pytest.raises(Sent):
+        await remove(bench, monkeypatch, has_no_lease)
+    _, record = await read(bench)
+    assert (record.generation, record.furthest, record.until > now()) == (2, Phase.REMOVING, True)
+
+
+async def test_no_removal_is_sent_if_a_later_order_came_during_the_checks(bench, monkeypatch):
+    with pytest.raises(LockLost):
+        await remove(bench, monkeypatch, lambda: write(bench, generation=3))
+
+
+async def test_no_removal_is_sent_if_the_record_was_deleted_during_the_checks(bench, monkeypatch):
+    async def delete():
+        uid = (await read(bench))[0]["metadata"]["uid"]
+        await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster, uid=uid)
+
+    with pytest.raises(RemovalDidNotStart):
+        await remove(bench, monkeypatch, delete)

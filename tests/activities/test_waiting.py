@@ -29,7 +29,7 @@ async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_n
         index = next(indexes)
         return status_of("b2", index, index)
 
-    monkeypatch.setattr(activities._survivors, "members", members)
+    monkeypatch.setattr(activities._survivors, "agreed_members", members)
     monkeypatch.setattr(activities._survivors, "status", status)
     order = bench.order(NewMemberOrder, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
     with pytest.raises(NoProgress):

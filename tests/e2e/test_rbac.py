@@ -84,7 +84,7 @@ async def _describe_tells_the_story(who: Identity, home: Path) -> bool:
     """A person with kubectl sees each phase, from the wait for the node to the end."""
     described = await Kubectl(who.lab.kubeconfig, NAMESPACE, home)("describe", "statefulset", "kube-etcd")
     phases = (
-        *("WaitingForNode", "Protecting", "Draining", "Snapshotting", "Removing", "Cleaning", "Adding"),
+        *("WaitingForNode", "Protecting", "Draining", "Removing", "Cleaning", "Adding"),
         *("Rejoining", "Restoring", "Verifying", "Replaced"),
     )
     return all(f"Replacement{phase} " in described for phase in phases)
