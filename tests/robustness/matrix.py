@@ -176,7 +176,7 @@ async def workers(
     directory: Path, proxy: Proxy, temporal: TemporalServer, *, hurry: bool
 ) -> AsyncIterator[Hire]:
     """One that lives, and the way to others."""
-    hire = partial(worker, directory, proxy=proxy, temporal=temporal, hurry=hurry, sandboxed=not hurry)
+    hire = partial(worker, directory, proxy=proxy, temporal=temporal, hurry=hurry)
     steady = hire(STEADY)
     await steady.start()
     try:

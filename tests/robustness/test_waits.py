@@ -28,9 +28,7 @@ POLL = 0.05
 @pytest.mark.needs("minutes")
 async def test_a_replacement_that_waits_for_its_node_keeps_no_other_from_its_steps(tmp_path: Path) -> None:
     async with a_room(tmp_path, Room[ModelCluster], ModelCluster) as (room, temporal):
-        one_at_a_time = worker(
-            tmp_path, QUEUE, room.proxy, temporal, hurry=True, sandboxed=False, max_concurrent_activities=1
-        )
+        one_at_a_time = worker(tmp_path, QUEUE, room.proxy, temporal, hurry=True, max_concurrent_activities=1)
         await one_at_a_time.start()
         try:
             async with asyncio.timeout(WITHIN):

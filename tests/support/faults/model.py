@@ -122,9 +122,7 @@ async def _hire(
     queue: str,
     **settings: object,
 ) -> Mortal:
-    process = worker(
-        directory, queue, room.proxy, temporal, hurry=False, sandboxed=False, audit="", **settings
-    )
+    process = worker(directory, queue, room.proxy, temporal, hurry=False, audit="", **settings)
     stack.push_async_callback(process.kill)
     await process.start()
     return Mortal(process)

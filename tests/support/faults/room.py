@@ -167,7 +167,6 @@ def worker(
     temporal: TemporalServer,
     *,
     hurry: bool,
-    sandboxed: bool = True,
     **settings: object,
 ) -> Component:
     """A worker as a process, on a task queue of its own."""
@@ -187,7 +186,7 @@ def worker(
         "PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH")))),
     }
     command = [sys.executable, "-m", "tests.support.faults.worker_process", proxy.url]
-    command += [*(["hurry"] if hurry else []), *([] if sandboxed else ["unsandboxed"])]
+    command += ["hurry"] if hurry else []
     return Component(queue, command, directory=directory, environment=environment)
 
 

@@ -3,7 +3,7 @@
 Every activity gets a client of its own whose server address names it, so that the proxy knows whose request it
 breaks. Nothing of the product knows of it.
 
-Run: `python -m tests.support.faults.worker_process PROXY_URL [hurry] [unsandboxed]`.
+Run: `python -m tests.support.faults.worker_process PROXY_URL [hurry]`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from typing import Any
 
 from kubernetes.aio.client import Configuration
 from temporalio import activity
-from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 import worker
 from replace_etcd import step
@@ -73,18 +72,10 @@ def hurry() -> None:
     activities.HEARTBEAT /= 2
 
 
-def leave_the_sandbox() -> None:
-    """Let a workflow start without importing its modules anew, which takes most of a short one's time."""
-    unsandboxed = partial(Worker, workflow_runner=UnsandboxedWorkflowRunner())
-    worker.Worker = unsandboxed  # type: ignore[attr-defined, assignment]
-
-
 def main(proxy: str, *options: str) -> int:
     """`worker.main`, with other hands."""
     if "hurry" in options:
         hurry()
-    if "unsandboxed" in options:
-        leave_the_sandbox()
     clusters = ClusterOfEach(proxy)
 
     async def connect(*_: object) -> ClusterOfEach:
