@@ -79,10 +79,15 @@ def refused_additions(found: Iterable[Request]) -> dict[str, float]:
 
 def silent_probes(found: Iterable[Request], replica: str, begin: float, end: float) -> float:
     """How long, within a time, at least one survivor waited for an answer of the failed member's endpoint; seconds."""
+    return in_commands((request for request in found if _asks(request.command, replica)), begin, end)
+
+
+def in_commands(found: Iterable[Request], begin: float, end: float) -> float:
+    """How long, within a time, at least one command ran in a pod; seconds."""
     spans = sorted(
         (request.began, min(request.ended, end))
         for request in found
-        if begin <= request.began < end and _asks(request.command, replica)
+        if begin <= request.began < end and request.command
     )
     total, until = 0.0, begin
     for began, ended in spans:

@@ -20,7 +20,7 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client, WorkflowHistory
 
 from benchmarks.models import Machine, Model, Spread, machine, save, spread
-from benchmarks.processes import cpu_seconds, memory_mib
+from benchmarks.processes import busy_seconds, cpu_seconds, memory_mib
 from benchmarks.say import say
 from lab.processes import Component
 from lab.temporal_server import TemporalServer
@@ -54,6 +54,8 @@ class Fleet(Model):
     seconds: Spread
     """Of each replacement, from its start to its end."""
     worker_cpu_seconds: float
+    other_cpu_seconds: float | None = None
+    """Of the rest of the machine: Temporal, the API server, the kubelets and etcd."""
     worker_idle_mib: float
     worker_peak_mib: float
     requests: int
@@ -130,10 +132,11 @@ async def _replaced(
             await asyncio.sleep(LOOK_EVERY)
     survey_seconds = await _surveyed(client, len(names))
     idle, cpu, began = memory_mib(pid), cpu_seconds(pid), time.monotonic()
+    busy_before = busy_seconds()
     requests = [ReplacementRequest(user_cluster=name) for name in names]
     runs = await asyncio.gather(*(replacements.start(client, request, QUEUE) for request in requests))
     endings = await asyncio.gather(*(replacements.ending(run) for run in runs))
-    wall = time.monotonic() - began
+    wall, busy, of_worker = time.monotonic() - began, busy_seconds() - busy_before, cpu_seconds(pid) - cpu
     for ending in endings:
         if ending.outcome != Outcome.REPLACED:
             say(f"{ending.outcome}: {ending.reason}")
@@ -145,7 +148,8 @@ async def _replaced(
         outcomes=dict(Counter(str(ending.outcome) for ending in endings)),
         wall_seconds=round(wall, 2),
         seconds=spread(seconds),
-        worker_cpu_seconds=round(cpu_seconds(pid) - cpu, 2),
+        worker_cpu_seconds=round(of_worker, 2),
+        other_cpu_seconds=round(busy - of_worker, 2),
         worker_idle_mib=round(idle, 1),
         worker_peak_mib=round(memory_mib(pid, "VmHWM"), 1),
         requests=sum(counted[name] for name in names),

@@ -120,6 +120,8 @@ class Walk(Model):
     """Three started voters were not reached while the way, and some seconds more, lasted."""
     requests: int | None = None
     requests_by_verb: dict[str, int] = {}
+    command_seconds: float | None = None
+    """While a command ran in a pod, and none of them was a probe of the failed member."""
     history_bytes: int | None = None
     history_events: int | None = None
     activities: int | None = None

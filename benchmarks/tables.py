@@ -152,7 +152,10 @@ def waits(result: Replacements, walks: Sequence[Walk]) -> str:
             found.setdefault(name, []).append(seconds)
     rows = [[name, shown(spread(seconds))] for name, seconds in found.items()]
     total = spread(sum(unavoidable(result, walk).values()) for walk in walks)
-    return table(["(c) has to wait for", "s"], [*rows, ["together", shown(total)]])
+    rows.append(["together", shown(total)])
+    if commands := [walk.command_seconds for walk in walks if walk.command_seconds]:
+        rows.append(["not counted: other commands in pods", shown(spread(commands))])
+    return table(["(c) has to wait for", "s"], rows)
 
 
 def steps(result: Requests, walks: Sequence[Walk]) -> str:
@@ -185,6 +188,7 @@ def fleet(result: Fleets, known: Machine) -> str:
             shown(one.seconds),
             f"{one.seconds.maximum / one.seconds.median:.2f}",
             f"{one.worker_cpu_seconds / one.size:.2f}",
+            "-" if one.other_cpu_seconds is None else f"{one.other_cpu_seconds / one.size:.2f}",
             f"{one.worker_peak_mib:.0f}",
             f"{(one.worker_peak_mib - one.worker_idle_mib) / one.size:.2f}",
             f"{one.requests / one.size:.0f}",
@@ -203,6 +207,7 @@ def fleet(result: Fleets, known: Machine) -> str:
             "each, s",
             "slowest / median",
             "worker CPU each, s",
+            "other CPU each, s",
         ),
         *("peak, MiB", "MiB each", "requests each", "Temporal's share", "without PDB, s"),
     )

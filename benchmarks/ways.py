@@ -144,6 +144,7 @@ async def _watched(
             waits[f"the failed member's silent endpoint, in `{name}`"] = audit.silent_probes(
                 asked, case.replica, first, last
             )
+    probing = audit.silent_probes(asked, case.replica, begin, end)
     return Walk(
         way=way,
         seconds=round(end - begin, 3),
@@ -160,6 +161,7 @@ async def _watched(
         never_tolerant=never,
         requests=len(asked),
         requests_by_verb=audit.by_verb(asked),
+        command_seconds=round(audit.in_commands(asked, begin, end) - probing, 3),
         history_bytes=done.history_bytes,
         history_events=done.history_events,
         activities=done.activities,

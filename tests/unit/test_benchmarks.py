@@ -119,6 +119,7 @@ def test_probes_side_by_side_are_waited_for_once() -> None:
     ]
     assert audit.silent_probes(found, "kube-etcd-2", 0, 7) == 3.5
     assert audit.silent_probes(found, "kube-etcd-0", 0, 7) == 0
+    assert audit.in_commands(found, 0, 7) == 6
 
 
 def walk(way: str, seconds: float, **fields: object) -> Walk:
