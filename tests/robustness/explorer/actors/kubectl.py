@@ -5,7 +5,7 @@ from __future__ import annotations
 from lab.fixture.names import DISRUPTION_BUDGET, STATEFUL_SET
 from lab.kube_client import ApiError, Json
 from replace_etcd.kubernetes.pod_template import read_pointer
-from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
+from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from tests.robustness.explorer.actors import Actor
 from tests.robustness.explorer.story import DELETED_AFTERWARDS, DELETED_BEFORE_THE_BACKUP
 from tests.support.faults.schedule import Fault
@@ -45,13 +45,18 @@ async def delete_budget(system: System, fault: Fault) -> str:
     """Somebody drains by hand, in the runbook's way."""
     record = await system.record()
     budget = await system.kube.find("poddisruptionbudgets", DISRUPTION_BUDGET, system.place.namespace)
-    result = await _delete(system, "poddisruptionbudgets", DISRUPTION_BUDGET)
-    if result != DELETED:
-        return result
+    if budget is None:
+        return "not there"
+    as_read = {"preconditions": {"resourceVersion": budget["metadata"]["resourceVersion"]}}
+    try:
+        await system.kube.delete("poddisruptionbudgets", DISRUPTION_BUDGET, system.place.namespace, as_read)
+    except ApiError as error:  # the judge has to know whether it was the restored one
+        return await delete_budget(system, fault) if error.code == 409 else _unless_gone(error)
     if record is None or record.backup is None:
         return DELETED_BEFORE_THE_BACKUP
-    is_restored = record.furthest in REJOINED and budget and budget["spec"] == record.backup.manifest["spec"]
-    return DELETED_AFTERWARDS if is_restored else result
+    restores = record.furthest in REJOINED or record.phase is Phase.ROLLING_BACK
+    is_restored = restores and budget["spec"] == record.backup.manifest["spec"]
+    return DELETED_AFTERWARDS if is_restored else DELETED
 
 
 async def delete_record(system: System, fault: Fault) -> str:
