@@ -99,6 +99,9 @@ class DataDirectoryActivities:
             fenced(self._tools, order, defer=True) as attempt,
             guarded_edit(self._tools, attempt, pins),
         ):
+            if order.fence.run_id != order.fence.first_run_id:
+                # A reset may have forgotten the new member. Then the utility Pod is gone, which leads to a new plan.
+                await self._volume_must_be_free(order)
             await keep_cordoned(self._tools, attempt, pins)
             await self._must_be_removed(order)
             await self._volume_must_be_free(order)
