@@ -283,9 +283,8 @@ async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: 
     assert (await handle.result()).outcome is Outcome.REPLACED
     assert calls.count("remove_member") == 1
     assert "clean_data_directory" in calls
-    assert not {"take_node", "delete_pod_disruption_budget", "drain_node"} & set(
-        calls
-    )  # the new node is shared
+    # The new node is shared.
+    assert not {"take_node", "delete_pod_disruption_budget", "drain_node"} & set(calls)
 
 
 async def test_a_pod_that_moved_from_a_dead_node_is_what_was_approved(scripted: ScriptedWorker) -> None:
