@@ -10,6 +10,7 @@ from lab.observe import is_ready
 from lab.options import LabOptions
 from replace_etcd.models.plan import Verdict
 from replace_etcd.temporal.replacements import attempt
+from tests.support.attack import newer_etcd
 from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import named, refused, said_of
 from tests.support.preflight_in_lab import Looking, looking
@@ -72,14 +73,15 @@ async def test_each_is_named_and_its_way_out_mends_it(tmp_path: Path, kubernetes
         assert "only in what matters when a member starts" in evidence
 
 
-@pytest.mark.needs("minutes", "kubectl")
+@pytest.mark.needs("minutes", "kubectl", "etcd-3.5")
 async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_for(tmp_path: Path) -> None:
     """Only the new member has the probe, since no pod was restarted for it; what the wait says ends it.
 
     Nothing answers at the probe's port. Under a liveness probe the pod could be Ready before its first restart.
+    Not with etcd 3.5.1, which can lose a write if it is killed while it catches up.
     """
     probe = {"httpGet": {"path": "/health", "port": 2399}, "periodSeconds": 1, "failureThreshold": 1}
-    async with scene_of(LabOptions(shapes=("on-delete",)), tmp_path) as scene:
+    async with scene_of(newer_etcd(shapes=("on-delete",)), tmp_path) as scene:
         async with KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin:
             container = {"name": "kube-etcd", "startupProbe": probe}
             body = {"spec": {"template": {"spec": {"containers": [container]}}}}
