@@ -26,6 +26,7 @@ from replace_etcd.etcd.joining import (
     add_until_listed,
     naming_the_obstacle,
     promote,
+    promote_when_it_answers,
     serving_members,
     wait_for_image,
     watch_new_pod,
@@ -281,9 +282,14 @@ class EtcdMemberActivities:
         learner has not come any closer for too long.
         """
         pins, new_id = order.pins, order.new_member_id
+        done = Done(note=f"{new_id} is a voter")
         async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
             runs = partial(container_runs, container=pins.container)
-            await watch_new_pod(self._tools, pins, runs, seconds=order.patience_seconds)
+            pod = await watch_new_pod(self._tools, pins, runs, seconds=order.patience_seconds)
+            if pod and pins.join_as_learner:
+                async with self._tools.questions:
+                    if await promote_when_it_answers(self._survivors, attempt, pins, new_id):
+                        return done
             await wait_until(
                 naming_the_obstacle(
                     partial(promote, self._survivors, attempt, pins, new_id), self._tools, pins
@@ -292,7 +298,7 @@ class EtcdMemberActivities:
                 tools=self._tools,
                 seconds=order.patience_seconds,
             )
-        return Done(note=f"{new_id} is a voter")
+        return done
 
     @step(attempt=MONTH, total=MONTH, waits=True)
     async def wait_for_voter(self, order: NewMemberOrder) -> MembersSeen:

@@ -125,6 +125,25 @@ def find_member(members: list[Member], member_id: str) -> Member:
     raise PreconditionFailed(f"the new member {member_id} is not listed any more")
 
 
+async def promote_when_it_answers(
+    survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str
+) -> bool:
+    """Wait a while for the learner's first answer, and promote it then; whether that has made it a voter.
+
+    etcd accepts a connection as soon as it runs, and answers once it has caught up, so one question replaces polls.
+    """
+    report_progress(f"waiting until learner {member_id} answers")
+    try:
+        status = await survivors.status(pins, pins.replica, seconds=WATCH_SECONDS)
+        is_the_learner = status.member_id == member_id and status.learner
+        return is_the_learner and await _send_promotion(survivors, permit, pins, member_id)
+    except RecordGone:
+        raise
+    except PASSING as error:  # the polls that follow find out why
+        report_progress(f"waiting for learner {member_id}: {error}")
+        return False
+
+
 async def promote(
     survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str, progress: Progress
 ) -> bool:
@@ -139,12 +158,15 @@ async def promote(
     if not member.started:
         report_progress(f"learner {member_id} is added; it has not started yet")
         return False
-    await permit.check_before_change()
-    promoted = await survivors.run_in_any(pins, ["member", "promote", member_id])
-    if promoted.exit_code == 0:
+    if await _send_promotion(survivors, permit, pins, member_id):
         return True
     progress.see(await _applied_index(survivors, pins))
     return False
+
+
+async def _send_promotion(survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str) -> bool:
+    await permit.check_before_change()
+    return (await survivors.run_in_any(pins, ["member", "promote", member_id])).exit_code == 0
 
 
 async def serving_members(
