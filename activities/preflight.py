@@ -40,7 +40,7 @@ class PreflightActivities:
         findings = Findings()
         info = activity.info()
         state = PreflightState(
-            replace(self._tools, cluster=read_once(self._tools.cluster)),
+            replace(self._tools, cluster=read_once(self._tools.cluster, self._tools.nodes)),
             request,
             findings,
             workflow_id=info.workflow_id or "",

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from replace_etcd.audit.log import AuditLog, Messenger
 from replace_etcd.cluster import AdminCluster, Object
 from replace_etcd.models.record import Record
+from replace_etcd.node_list import NodeList
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import ReplacementRuns
 
@@ -36,5 +37,6 @@ class Toolbox:
     """The user clusters whose image of etcd has none, so that one exec can ask only one question."""
     asked_apart: set[str] = field(default_factory=set)
     """The user clusters whose members do not reach each other's client URLs: each is asked in its own pod."""
+    nodes: NodeList = field(default_factory=NodeList)
     questions: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(QUESTIONS_AT_ONCE))
     """Limits the steps that poll, so that hundreds of them leave capacity of the API server to the others."""

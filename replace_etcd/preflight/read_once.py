@@ -2,17 +2,19 @@
 
 from typing import Any, cast
 
-from replace_etcd.cluster import USER_CLUSTER, AdminCluster, Kind, Object
+from replace_etcd.cluster import NODE, USER_CLUSTER, AdminCluster, Kind, Object
+from replace_etcd.node_list import NodeList
 
 
-def read_once(cluster: AdminCluster) -> AdminCluster:
+def read_once(cluster: AdminCluster, nodes: NodeList) -> AdminCluster:
     """Return the same cluster, asked only once for its version, each collection, and the vendor's user cluster."""
-    return cast(AdminCluster, _ReadOnce(cluster))
+    return cast(AdminCluster, _ReadOnce(cluster, nodes))
 
 
 class _ReadOnce:
-    def __init__(self, cluster: AdminCluster) -> None:
+    def __init__(self, cluster: AdminCluster, nodes: NodeList) -> None:
         self._cluster = cluster
+        self._nodes = nodes
         self._version = ""
         self._user_clusters: dict[str, Object | None] = {}
         self._found: dict[tuple[Kind, str | None, str | None, str | None], list[Object]] = {}
@@ -41,5 +43,9 @@ class _ReadOnce:
     ) -> list[Object]:
         asked = (kind, namespace, fields, labels)
         if asked not in self._found:
-            self._found[asked] = await self._cluster.find(kind, namespace, fields=fields, labels=labels)
+            self._found[asked] = await (
+                self._nodes.read(self._cluster)
+                if asked == (NODE, None, None, None)
+                else self._cluster.find(kind, namespace, fields=fields, labels=labels)
+            )
         return self._found[asked]
