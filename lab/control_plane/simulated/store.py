@@ -62,6 +62,11 @@ class Store:
         spaces = [found.get(namespace, {})] if namespace else [found[name] for name in sorted(found)]
         return [objects[name] for objects in spaces for name in sorted(objects)]
 
+    def each(self, resource: Resource) -> Iterator[Json]:
+        """Read all objects of a kind in no order, which is faster; nothing may be written meanwhile."""
+        namespaces = self._objects.get(resource.key, {}).values()
+        return itertools.chain.from_iterable(map(dict.values, namespaces))
+
     def put(self, resource: Resource, obj: Json) -> Json:
         """Store an object under a new revision and tell everybody."""
         metadata = obj["metadata"]

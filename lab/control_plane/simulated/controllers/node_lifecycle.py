@@ -89,7 +89,7 @@ class NodeLifecycleController(Controller):
         """Keep the taints that follow from the node's condition and from its cordon; leave all others alone."""
         present = node.get("spec", {}).get("taints") or []
         others = [taint for taint in present if taint["key"] not in OURS]
-        anybody_ready = any(is_ready(found) for found in self.store.list(self.cluster.resource("nodes")))
+        anybody_ready = any(is_ready(found) for found in self.store.each(self.cluster.resource("nodes")))
         due = _due_taints(node, evict=anybody_ready)
         wanted = others + [self._as_before(present, taint) for taint in due]
         if _order(present) == _order(wanted):

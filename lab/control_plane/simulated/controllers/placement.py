@@ -39,8 +39,10 @@ class Situation:
     @cached_property
     def placed(self) -> Sequence[Json]:
         """The pods that have a node, and still need it."""
-        pods = self._cluster.store.list(self._cluster.resource("pods"))
-        return [found for found in pods if found["spec"].get("nodeName") and phase(found) not in FINISHED]
+        return [found for found in self._pods() if _is_placed(found)]
+
+    def _pods(self) -> Iterable[Json]:
+        return self._cluster.store.each(self._cluster.resource("pods"))
 
     @cached_property
     def single_writer_free(self) -> bool:
@@ -72,7 +74,8 @@ class Situation:
         """Where pods are that keep this one away."""
         concerned = (
             (term, other)
-            for other in self.placed
+            for other in self._pods()
+            if "affinity" in other["spec"] and _is_placed(other)
             for term in _anti_affinity(other)
             if _concerns(term, other, self.pod)
         )
@@ -81,6 +84,10 @@ class Situation:
 
 class UnboundError(Exception):
     """The pod's claims do not allow it anywhere yet; the message is the scheduler's."""
+
+
+def _is_placed(pod: Json) -> bool:
+    return bool(pod["spec"].get("nodeName")) and phase(pod) not in FINISHED
 
 
 def _domains(cluster: Cluster, terms: Iterable[tuple[Json, Json]]) -> frozenset[Domain]:

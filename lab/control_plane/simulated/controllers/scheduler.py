@@ -165,6 +165,8 @@ def _waits(pod: Json) -> bool:
 
 
 def _best(seen: Situation, nodes: list[Json]) -> str:
+    if len(nodes) == 1:  # nothing to count, which takes long in a fleet
+        return str(nodes[0]["metadata"]["name"])
     used = Counter(pod["spec"]["nodeName"] for pod in seen.placed)
     avoided: dict[str, bool] = {node["metadata"]["name"]: is_within(node, seen.disliked) for node in nodes}
     return min(avoided, key=lambda name: (avoided[name], used[name], name))
