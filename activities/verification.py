@@ -1,8 +1,12 @@
 """Verifies at the end what a replacement promises, asked of the admin cluster and of etcd itself."""
 
+from temporalio import activity
+
 from replace_etcd.cluster import NODE, POD
-from replace_etcd.errors import NotYet
+from replace_etcd.errors import NewMemberDiffers, NotYet
+from replace_etcd.etcd.etcdctl import known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
+from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.cordon import HOLDER_PREFIX, cordon_holders
@@ -19,6 +23,9 @@ from replace_etcd.record.fence import fenced
 from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
+HASH_ATTEMPTS = 4
+"""Hashes can differ for a moment, while a member compacts."""
+
 
 class VerificationActivities:
     """The step that verifies; read-only."""
@@ -32,6 +39,7 @@ class VerificationActivities:
         """`NotYet`, with everything that does not hold, until all of it holds.
 
         It changes nothing, and takes the record all the same, whose instructions for people are those of the phase.
+        `NewMemberDiffers` if only the new member has another hash: clients read from it, so people are told at once.
         """
         pins = order.pins
         survivors = pods_of_survivors(pins)
@@ -40,6 +48,8 @@ class VerificationActivities:
                 read_health(self._survivors, pins, [pins.replica, *survivors], listed_by=survivors),
                 self._objects(pins),
             )
+        if activity.info().attempt >= HASH_ATTEMPTS:
+            await must_have_data_of_survivors(self._survivors, pins, health)
         if wrong := [*what_is_not_healthy(health, pins, order.new_member_id), *objects]:
             raise NotYet("; ".join(wrong))
         return MembersSeen(
@@ -63,6 +73,23 @@ class VerificationActivities:
         if node is not None and HOLDER_PREFIX + pins.user_cluster in cordon_holders(node):
             wrong.append(f"node {pins.node} is still cordoned for {pins.user_cluster}")
         return wrong
+
+
+async def must_have_data_of_survivors(etcd: Survivors, pins: Pins, health: ClusterHealth) -> None:
+    """`NewMemberDiffers`, with the way to replace it once more, if the survivors agree and the new member does not."""
+    survivors = pods_of_survivors(pins)
+    if not health.difference or len(survivors) < 2 or await hash_difference(etcd, pins, survivors):
+        return
+    new = health.statuses[pins.replica]
+    known = (
+        f"; etcd {new.version} is known to corrupt data when killed" if known_to_corrupt(new.version) else ""
+    )
+    removal = etcd.by_hand(pins, survivors[0], ["member", "remove", new.member_id])
+    raise NewMemberDiffers(
+        f"{pins.replica} serves other data than the survivors, which agree; {health.difference}{known};"
+        " while the survivors are healthy, remove it, so that it can be replaced once more"
+        f" (etcd refuses for 5 s after the start of a member): {removal}"
+    )
 
 
 def what_is_not_healthy(health: ClusterHealth, pins: Pins, new_id: str) -> list[str]:

@@ -105,6 +105,10 @@ class NoProgress(ReplacementError):
     """What a step waits for has made no progress for too long: people decide."""
 
 
+class NewMemberDiffers(ReplacementError):
+    """The new member serves other data than the survivors; only people may remove a voter that serves."""
+
+
 class RemovalForgotten(LockLost):
     """The run was reset to a point before the removal, which the record knows of: the state has to be read again."""
 
@@ -144,10 +148,13 @@ FINAL = [
         *(DrainBlocked, SnapshotRefused, RemovalDidNotStart),
     )
 ]
-# These end even compensations and steps after the removal. Another run has the record, so that this one may not act;
-# or there is no progress, so that people decide; or the volume is in use or the utility Pod is gone, so that the
-# volume has to be freed again; or earlier changes are unknown, so that the record has to be read first.
+# These end even compensations and steps after the removal.
 LATE = [
     error.type_name
-    for error in (LockLost, RemovalForgotten, NoProgress, UtilityPodGone, VolumeTaken, EarlierChangesUnknown)
+    for error in (
+        *(LockLost, RemovalForgotten),  # another run has the record, so this one may not act
+        *(NoProgress, NewMemberDiffers),  # people decide
+        *(UtilityPodGone, VolumeTaken),  # the volume has to be freed again
+        EarlierChangesUnknown,  # the record has to be read first
+    )
 ]

@@ -1,6 +1,7 @@
 """Runs `etcdctl` in the members' own pods, with the certificates there: the worker never connects to etcd itself."""
 
 import asyncio
+import shlex
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Protocol
@@ -32,12 +33,13 @@ from replace_etcd.etcd.etcdctl import (
     who_answered,
 )
 from replace_etcd.gather import gather
-from replace_etcd.kubernetes.client_pod import access_in_client_pod
+from replace_etcd.kubernetes.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.etcdctl_access import documented_access
 from replace_etcd.models.plan import EtcdctlAccess, Member, Pins
 from replace_etcd.toolbox import Toolbox
 
 EXEC_MARGIN_SECONDS = 10.0
+BY_HAND_SECONDS = 8
 TURN_SECONDS = 1.0
 THROUGH_SECONDS = 2.0
 """For a member to answer in another one's pod; it is asked in its own if it does not."""
@@ -98,6 +100,18 @@ class EtcdClient:
         return await self._tools.cluster.execute(
             place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
         )
+
+    def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
+        """Return what a person types to do the same as `run`."""
+        settings = self._tools.settings
+        access, where = place.etcdctl or documented_access(settings), f"{pod} -c {place.container}"
+        if isinstance(place, Pins) and needs_client_pod(place, arguments):
+            access, where = (
+                access_in_client_pod(place, settings),
+                f"{client_pod_name(settings)} -c {CONTAINER}",
+            )
+        command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
+        return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
 
     async def run_in_any(self, pins: Pins, arguments: list[str], *, turn: int = 0) -> CommandResult:
         """Run in the first survivor that takes the command; only one that never started is tried elsewhere.

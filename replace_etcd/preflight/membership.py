@@ -1,17 +1,13 @@
 """Preflight: whether the member list, the pods and the template's `--initial-cluster` fit together; pure."""
 
-import shlex
 from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
-from replace_etcd.etcd.etcdctl import etcdctl
-from replace_etcd.kubernetes.etcdctl_access import documented_access
+from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.kubernetes.pod_template import expand, option
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.preflight.state import PreflightState
-
-SECONDS = 8
 
 
 def belongs_to(member: Member, pod: str) -> bool:
@@ -42,10 +38,7 @@ def refuse_members_without_pod(state: PreflightState, members: list[Member]) -> 
 
 def command_for_people(state: PreflightState, arguments: list[str]) -> str:
     """Return an `etcdctl` command as a person types it, in a pod that answers."""
-    pod = next(iter(state.statuses))
-    access = state.etcdctl or documented_access(state.tools.settings)
-    command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=SECONDS)
-    return f"kubectl -n {state.namespace} exec {pod} -c {state.container} -- {shlex.join(command)}"
+    return EtcdClient(state.tools).by_hand(state, next(iter(state.statuses)), arguments)
 
 
 def peer_urls_by_template(state: PreflightState, name: str) -> list[str]:

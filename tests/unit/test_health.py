@@ -5,12 +5,13 @@ from collections.abc import Callable
 
 import pytest
 
-from activities.verification import what_is_not_healthy
-from replace_etcd.errors import ConnectionLost, NotStarted, ReplacementError
+from activities.verification import must_have_data_of_survivors, what_is_not_healthy
+from replace_etcd.errors import ConnectionLost, NewMemberDiffers, NotStarted, ReplacementError
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.answers import answer_of
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import ClusterHealth, read_health
+from replace_etcd.etcd.survivors import Survivors
 from tests.support.script import PINS as SCRIPTED
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
@@ -128,6 +129,19 @@ async def test_what_stands_against_a_finished_replacement(
 ) -> None:
     change(etcd)
     assert what_is_not_healthy(await read(etcd), PINS, "b") == said
+
+
+async def test_only_a_new_member_that_differs_alone_is_to_be_removed(etcd):
+    async def judge(*hashes):
+        for member, value in zip(etcd.members, hashes, strict=True):
+            member.hash = value
+        await must_have_data_of_survivors(Survivors(etcd.tools()), PINS, await read(etcd))
+
+    await judge(1, 1, 1)
+    await judge(1, 1, 2)
+    await judge(1, 2, 3)
+    with pytest.raises(NewMemberDiffers, match=r"2 in kube-etcd-1.* exec kube-etcd-0 .* member remove b$"):
+        await judge(1, 2, 1)
 
 
 async def test_the_removed_member_may_not_be_listed(etcd: ScriptedEtcd) -> None:
