@@ -25,6 +25,7 @@ from tests.support.worker_account import identity
 from tests.support.worker_account import scene as scene_of
 
 NODE, ELSEWHERE = "node-2", "node-3"
+TIME = pytest.mark.needs("time")
 Run = WorkflowHandle[Any, ReplacementResult]
 READ_A_CLASS = Right("get", "storage.k8s.io", "storageclasses")
 """The lab's volumes have none."""
@@ -131,7 +132,7 @@ async def test_it_starts_elsewhere_on_a_new_volume_and_the_old_one_is_kept(
 
 
 @pytest.mark.needs("minutes")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=TIME), REAL])
 async def test_a_new_member_that_is_lost_with_its_node_is_replaced_in_its_turn(
     tmp_path: Path, kubernetes: str
 ) -> None:
@@ -177,7 +178,7 @@ async def goes_on(scene: Scene, run: Run, end: str) -> Run:
 
 @pytest.mark.needs("minutes")
 @pytest.mark.parametrize(
-    "end", ["abandon", "terminate", pytest.param("retry", marks=pytest.mark.needs("time"))]
+    "end", [pytest.param("abandon", marks=TIME), "terminate", pytest.param("retry", marks=TIME)]
 )
 async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: Path, end: str) -> None:
     """A member was removed before, so nothing goes back to `new`: not while people are asked, nor after a failure."""

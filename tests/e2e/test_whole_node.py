@@ -105,7 +105,11 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
 @pytest.mark.needs("minutes")
 @pytest.mark.parametrize(
     ("where", "deleted"),
-    [({"node": NODE}, "node"), ({}, "node"), ({"node": NODE}, "pods")],
+    [
+        ({"node": NODE}, "node"),
+        pytest.param({}, "node", marks=pytest.mark.needs("time")),
+        ({"node": NODE}, "pods"),
+    ],
     ids=["node", "all", "only the pods deleted"],
 )
 async def test_what_was_on_a_lost_node_is_found_by_its_volume(

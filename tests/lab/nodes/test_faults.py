@@ -125,7 +125,7 @@ async def test_etcd_needs_no_api_server_and_the_evidence_none_of_the_judge(broke
     assert {seen.pod for seen in evidence.sightings} == set(REPLICAS)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 @pytest.mark.parametrize("kind", ["simulated"])
 async def test_a_node_is_turned_off_and_on_by_the_command_line(
     broken: LabClient, capsys: pytest.CaptureFixture[str]

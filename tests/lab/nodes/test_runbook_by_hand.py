@@ -148,7 +148,8 @@ async def test_as_written_the_highest_ordinal_costs_no_healthy_member_but_never_
     assert "kube-etcd-2" in report.judgement.unread_members
 
 
-@pytest.mark.parametrize("kind", [pytest.param("simulated", marks=TIME), pytest.param("real", marks=REAL)])
+@pytest.mark.needs("time")
+@pytest.mark.parametrize("kind", ["simulated", pytest.param("real", marks=REAL)])
 async def test_as_written_under_parallel_it_restarts_the_healthy_members(kind: str, tmp_path: Path) -> None:
     """The story is the same on both: each edit of the template is a rollout, which asks neither the PDB nor etcd."""
     async with operation(kind, tmp_path, "kube-etcd-0", pod_management="Parallel") as (lab, person):
