@@ -18,7 +18,7 @@ from temporalio import activity
 from temporalio.client import Client
 from temporalio.common import RawValue
 from temporalio.contrib.pydantic import pydantic_data_converter
-from temporalio.exceptions import ApplicationError
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from temporalio.worker import Worker
 
 from benchmarks.models import Machine, Model, machine, save
@@ -70,7 +70,9 @@ class Slow(Script):
             self.heartbeats += 1
             await asyncio.sleep(THROTTLE.total_seconds())
         if activity.info().attempt <= self._fails.get(name, 0):
-            raise ApplicationError(f"{name}: not yet", type="NotYet")
+            raise ApplicationError(
+                f"{name}: not yet", type="NotYet", category=ApplicationErrorCategory.BENIGN
+            )
         return await self.play(arguments)
 
 
