@@ -86,6 +86,8 @@ STEPS = (
     NotificationActivities,
 )
 SCHEDULE_RETRY_SECONDS = 5.0
+YOUNG_OBJECTS = 50_000
+"""Between two searches for garbage; with Python's default, one list of pods or nodes causes dozens."""
 
 
 @asynccontextmanager
@@ -214,6 +216,7 @@ def main() -> int:
     logs.configure(settings.log_format)
     _allow_open_files()
     gc.freeze()  # what was imported stays, and need not be searched for garbage again and again
+    gc.set_threshold(YOUNG_OBJECTS)
     try:
         with suppress(KeyboardInterrupt), _traces(settings) as traces:
             asyncio.run(run(settings, traces))

@@ -9,6 +9,7 @@ worker does on its own cores.
 from __future__ import annotations
 
 import asyncio
+import gc
 import tempfile
 import time
 from collections import Counter
@@ -244,4 +245,5 @@ def _line(fleet: Fleet) -> str:
 def run(sizes: list[str], qps: float, activities: int) -> None:
     """Measure and write it down."""
     settings = {"api_qps": qps, "max_concurrent_activities": activities, "janitor_interval_seconds": 0}
+    gc.set_threshold(50_000)  # the kubelets leave more of the cores to the worker
     asyncio.run(measure(sizes, settings))

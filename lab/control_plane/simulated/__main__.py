@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import logging
 import socket
 import ssl
@@ -79,4 +80,5 @@ async def serve(options: argparse.Namespace) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
+    gc.set_threshold(50_000)  # by default, one long list causes dozens of searches for garbage
     asyncio.run(serve(arguments()))
