@@ -87,31 +87,29 @@ class EtcdClient:
         The client Pod runs it instead if only that one may.
         The exec goes through the API server (`replace_etcd/kubernetes/admin_cluster.py`).
         """
-        settings = self._tools.settings
-        limit = seconds or settings.command_timeout_seconds
+        limit = seconds or self._tools.settings.command_timeout_seconds
+        access = self._access(place, arguments)
+        command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
         if isinstance(place, Pins) and needs_client_pod(place, arguments):
-            access = access_in_client_pod(place, settings)
-            command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
             return await self._client_pod.execute(
                 place, command, arguments, seconds=limit + EXEC_MARGIN_SECONDS
             )
-        access = place.etcdctl or documented_access(settings)
-        command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
         return await self._tools.cluster.execute(
             place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
         )
 
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
         """Return what a person types to do the same as `run`."""
-        settings = self._tools.settings
-        access, where = place.etcdctl or documented_access(settings), f"{pod} -c {place.container}"
+        access, where = self._access(place, arguments), f"{pod} -c {place.container}"
         if isinstance(place, Pins) and needs_client_pod(place, arguments):
-            access, where = (
-                access_in_client_pod(place, settings),
-                f"{client_pod_name(settings)} -c {CONTAINER}",
-            )
+            where = f"{client_pod_name(self._tools.settings)} -c {CONTAINER}"
         command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
         return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
+
+    def _access(self, place: Place, arguments: list[str]) -> EtcdctlAccess:
+        if isinstance(place, Pins) and needs_client_pod(place, arguments):
+            return access_in_client_pod(place, self._tools.settings)
+        return place.etcdctl or documented_access(self._tools.settings)
 
     async def run_in_any(self, pins: Pins, arguments: list[str], *, turn: int = 0) -> CommandResult:
         """Run in the first survivor that takes the command; only one that never started is tried elsewhere.

@@ -1,5 +1,6 @@
 """With authentication on, and no certificate of root in the etcd pods, a Pod of our own administers etcd."""
 
+import shlex
 import subprocess
 from types import SimpleNamespace
 
@@ -36,6 +37,19 @@ async def test_only_what_needs_root_runs_in_the_client_pod() -> None:
     assert "--endpoints=https://kube-etcd-0.etcd:2379" in command
     assert "--cert=/etc/replace-etcd/client/tls.crt" in command
     assert await cluster.run("member", "remove", "b1", pins=PINS) == "kube-etcd-0"
+
+
+@pytest.mark.parametrize("words", [["member", "list", "-w", "json"], ["member", "remove", "b1"]])
+async def test_people_are_given_the_pod_and_the_command_that_the_worker_would_use(words):
+    cluster = Cluster()
+    pod = await cluster.run(*words)
+    typed = shlex.split(Survivors(cluster.tools).by_hand(OF_ROOT, "kube-etcd-0", words))
+    assert typed[typed.index("exec") + 1] == pod
+    by_hand, by_worker = (
+        [word for word in command if "-timeout=" not in word]
+        for command in (typed[typed.index("--") + 1 :], cluster.ran[-1][1].split())
+    )
+    assert by_hand == by_worker
 
 
 async def test_the_record_owns_it_so_that_both_are_deleted_together() -> None:
