@@ -112,7 +112,7 @@ services:
     entrypoint: ["/bin/sh", "/create-audit.sh"]
 
   audit-schema:
-    image: replace-etcd:0.1.0
+    image: replace-etcd:0.3.0
     build: .
     depends_on:
       audit-database: {condition: service_completed_successfully}
@@ -125,7 +125,7 @@ services:
   # Says in one sentence what is wrong with the kubeconfig or the file of keys; ends.
   files:
     build: .
-    image: replace-etcd:0.1.0
+    image: replace-etcd:0.3.0
     user: ${WORKER_USER:-10001:10001}
     network_mode: none
     volumes:
@@ -154,7 +154,7 @@ services:
 
   worker:
     build: .
-    image: replace-etcd:0.1.0
+    image: replace-etcd:0.3.0
     restart: unless-stopped
     depends_on:
       files: {condition: service_completed_successfully}
@@ -190,7 +190,7 @@ services:
   # front of it before anybody else than this machine reaches it.
   api:
     build: .
-    image: replace-etcd:0.1.0
+    image: replace-etcd:0.3.0
     profiles: [api]
     restart: unless-stopped
     depends_on:

@@ -1,7 +1,7 @@
 # All manifests are those of ../kubernetes; docs/install.md has an example.
 
 # Where you have pushed the image that the Dockerfile builds.
-image: replace-etcd:0.1.0
+image: replace-etcd:0.3.0
 
 # The user clusters: for each, rights in its two namespaces. At least one.
 userClusters: []

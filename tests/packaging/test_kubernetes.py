@@ -200,7 +200,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminCluster, wa
     cluster.run("kubectl label namespace replace-etcd pod-security.kubernetes.io/enforce=restricted")
     api, worker = [one["spec"]["template"] for one in cluster.get("deployments", "-n replace-etcd")]
     (container,) = worker["spec"]["containers"]
-    assert container["image"] == "registry.example/replace-etcd:0.1.0"
+    assert container["image"] == "registry.example/replace-etcd:0.3.0"
     assert container["envFrom"][0]["configMapRef"]["name"] == settings["metadata"]["name"]
     for template in (api, worker):
         metadata = {**template["metadata"], "generateName": "admitted-", "namespace": "replace-etcd"}
