@@ -11,7 +11,9 @@ from typing import Annotated, Any, Self, TypeVar
 from pydantic import Field
 
 from replace_etcd.models import Message, Successor
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.way_out import WayOut
 
 NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
 """The way out of the check that refuses on a healthy cluster."""
@@ -37,6 +39,15 @@ class Check(Message):
     verdict: Verdict
     evidence: str
     way_out: str = ""
+    """For people: a sentence, with the commands in it."""
+    commands: IfSet[list[str]] = []
+    """The commands of the way out, in their order, each one line for a shell."""
+
+    @classmethod
+    def of(cls, name: str, verdict: Verdict, evidence: str, way_out: WayOut | str = "") -> Self:
+        """Return a check whose way out is a sentence, or a sentence and commands."""
+        commands = way_out.commands if isinstance(way_out, WayOut) else []
+        return cls(name=name, verdict=verdict, evidence=evidence, way_out=str(way_out), commands=commands)
 
 
 class Member(Message):
@@ -135,6 +146,8 @@ class Pins(Message):
     (`cordon_is_ours`), a utility Pod (`stray_utility_uid`), a member that `is_removed`, and its successor that was
     added and has never started (`added_member_id`). A member that failed after another one was removed is removed
     `in_its_turn`: there is no way back to before the first removal.
+    With `keeps_old_data` the cause of the failure is unknown, so the old data stays on the volume until the new member
+    has a vote. With `is_proved_wrong` the member answers, and is replaced because the majority has other data.
     """
 
     user_cluster: str
@@ -188,6 +201,8 @@ class Pins(Message):
     is_removed: bool = False
     added_member_id: IfSet[str] = ""
     in_its_turn: IfSet[bool] = False
+    keeps_old_data: IfSet[bool] = False
+    is_proved_wrong: IfSet[bool] = False
     pdb: str
     pdb_uid: str | None
     pdb_mode: str
@@ -238,6 +253,8 @@ class Resume(Successor):
 class Plan(Message):
     """The read-only plan: what will be done to which object, and the result of every check."""
 
+    diagnosis: IfSet[EtcdDiagnosis | None] = None
+    """None if the preflight ended before it could ask etcd."""
     checks: list[Check]
     actions: list[str]
     drained: list[DrainedPod] = []

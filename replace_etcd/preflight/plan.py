@@ -99,6 +99,8 @@ def pins_of(state: PreflightState) -> Pins:
         is_removed=state.is_removed,
         added_member_id=state.added_member_id,
         in_its_turn=state.in_its_turn,
+        keeps_old_data=state.keeps_old_data,
+        is_proved_wrong=state.is_proved_wrong,
     )
 
 
@@ -106,6 +108,7 @@ def plan_of(state: PreflightState, pins: Pins | None) -> Plan:
     """Return the plan; without pins the replacement is refused."""
     silent_since = state.asked_in_vain_at
     return Plan(
+        diagnosis=state.diagnosis,
         checks=state.findings.checks,
         actions=_actions(state.request, pins) if pins else [],
         drained=state.drained,

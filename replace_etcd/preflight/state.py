@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.config_maps import ConfigMaps, as_started
 from replace_etcd.kubernetes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.pod_template import container_index
+from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import (
     Check,
@@ -32,6 +33,7 @@ from replace_etcd.models.plan import (
 )
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 
@@ -46,13 +48,13 @@ class Findings:
         """Nothing is wrong."""
         self.checks.append(Check(name=name, verdict=Verdict.OK, evidence=evidence))
 
-    def warn(self, name: str, evidence: str, way_out: str = "") -> None:
+    def warn(self, name: str, evidence: str, way_out: WayOut | str = "") -> None:
         """Something to know that is no reason to refuse."""
-        self.checks.append(Check(name=name, verdict=Verdict.WARN, evidence=evidence, way_out=way_out))
+        self.checks.append(Check.of(name, Verdict.WARN, evidence, way_out))
 
-    def refuse(self, name: str, evidence: str, way_out: str, *, fatal: bool = False) -> None:
+    def refuse(self, name: str, evidence: str, way_out: WayOut | str, *, fatal: bool = False) -> None:
         """A reason to refuse; `fatal` if later checks need what this one did not find."""
-        self.checks.append(Check(name=name, verdict=Verdict.REFUSE, evidence=evidence, way_out=way_out))
+        self.checks.append(Check.of(name, Verdict.REFUSE, evidence, way_out))
         self.may_go_on = self.may_go_on and not fatal
 
     @property
@@ -60,7 +62,7 @@ class Findings:
         """Whether any check refuses."""
         return any(check.verdict is Verdict.REFUSE for check in self.checks)
 
-    def judge(self, name: str, holds: bool, evidence: str, way_out: str) -> None:
+    def judge(self, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> None:
         """Ok if `holds` is true, otherwise a refusal."""
         if holds:
             self.ok(name, evidence)
@@ -93,6 +95,9 @@ class PreflightState:
     """The headless Service, if it has to name pods that are not Ready until the end."""
     etcd: EtcdClient | None = None
     """It knows what the members were asked together with their lists."""
+    diagnosis: EtcdDiagnosis | None = None
+    is_proved_wrong: bool = False
+    """Whether the failed member answers, and the majority has other data."""
     members: list[Member] = field(default_factory=list)
     statuses: dict[str, MemberStatus] = field(default_factory=dict)
     survivors: list[Survivor] = field(default_factory=list)
@@ -155,6 +160,19 @@ class PreflightState:
         """Return a pod, with the options of its etcd container that ConfigMaps have; only for reading."""
         found = self.pods[pod]
         return {**found, "spec": as_started(found["spec"], self.container, self.config_maps, pod)}
+
+    @property
+    def cause(self) -> Cause | None:
+        """Why the replica that is to be replaced has failed; None if it has not, as at the end of a resumed run."""
+        member = self.diagnosis.of(self.replica) if self.diagnosis else None
+        return member.cause if member else None
+
+    @property
+    def keeps_old_data(self) -> bool:
+        """Whether the old data stays until the new member has a vote; an unfinished replacement keeps its decision."""
+        earlier = self.record.pins if self.record else None
+        decided = earlier is not None and earlier.replica == self.replica and earlier.keeps_old_data
+        return decided or (self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
 
     @property
     def voters(self) -> int:

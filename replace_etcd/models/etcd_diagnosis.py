@@ -1,0 +1,102 @@
+"""What is wrong with an etcd, and what cures it. `survey`, `doctor`, `plan` and every wait report this one model."""
+
+from enum import StrEnum
+
+from replace_etcd.models import Message
+from replace_etcd.models.way_out import WayOut
+
+
+class Cure(StrEnum):
+    """What helps a member, or a whole etcd."""
+
+    NONE_NEEDED = "none_needed"
+    REPLACE = "replace"
+    REPAIR = "repair"
+    """The data may be intact, and a new member would meet the same problem: a replacement is refused."""
+    WAIT = "wait"
+    """A pod starts or ends, so the evidence is not conclusive yet."""
+    RESTORE = "restore"
+    """No majority follows one leader."""
+    UNKNOWN = "unknown"
+    """The members could not be asked."""
+
+
+class Cause(StrEnum):
+    """Why a member does not serve, or serves the wrong data."""
+
+    DAMAGED_DATA = "damaged_data"
+    LOST_DATA = "lost_data"
+    OTHER_CLUSTER = "other_cluster"
+    DIFFERENT_DATA = "different_data"
+    REMOVED = "removed"
+    HANGS = "hangs"
+    NODE_DOWN = "node_down"
+    UNKNOWN_ERROR = "unknown_error"
+    UNEXPLAINED = "unexplained"
+    """The member does not answer, and the evidence that would say why could not be read."""
+
+    NO_POD = "no_pod"
+    UNSCHEDULABLE = "unschedulable"
+    REJECTED_BY_NODE = "rejected_by_node"
+    IMAGE = "image"
+    CONTAINER = "container"
+    INIT_CONTAINER = "init_container"
+    VOLUME = "volume"
+    VOLUME_FULL = "volume_full"
+    OUT_OF_MEMORY = "out_of_memory"
+    PROBE = "probe"
+    CONFIGURATION = "configuration"
+    CERTIFICATE = "certificate"
+    NETWORK = "network"
+    NEWER_DATA = "newer_data"
+    """The member belongs to another cluster, whose revision is higher than the majority's."""
+
+    STARTING = "starting"
+    TERMINATING = "terminating"
+    NOT_ASKED = "not_asked"
+
+    @property
+    def cure(self) -> Cure:
+        """What helps a member that has failed for this reason."""
+        if self in _CURED_BY_REPLACEMENT:
+            return Cure.REPLACE
+        if self in (Cause.STARTING, Cause.TERMINATING):
+            return Cure.WAIT
+        return Cure.UNKNOWN if self is Cause.NOT_ASKED else Cure.REPAIR
+
+
+_CURED_BY_REPLACEMENT = {
+    *(Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.DIFFERENT_DATA, Cause.REMOVED),
+    *(Cause.HANGS, Cause.NODE_DOWN, Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED),
+}
+
+
+class MemberDiagnosis(Message):
+    """Why the member of one pod has failed."""
+
+    pod: str
+    cause: Cause
+    finding: str
+    """A clause that follows the pod's name, and quotes Kubernetes or etcd: "crashes: its log is damaged (...)"."""
+    way_out: WayOut | None = None
+    """What repairs the cause, if a replacement does not."""
+    log: list[str] = []
+    """The last lines of the container's log, where no known message explains the failure."""
+
+    def __str__(self) -> str:
+        return f"{self.pod} {self.finding}"
+
+
+class EtcdDiagnosis(Message):
+    """The failed members of one etcd, and what cures the etcd."""
+
+    cure: Cure
+    summary: str
+    """What is wrong, how the other members are, and whether a replacement cures it."""
+    failed: list[MemberDiagnosis] = []
+    way_out: WayOut | None = None
+    """What to do, if that is not a replacement."""
+
+    def of(self, pod: str) -> MemberDiagnosis | None:
+        """Return the diagnosis of a pod's member; None if that member has not failed."""
+        return next((member for member in self.failed if member.pod == pod), None)
