@@ -10,9 +10,18 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-full test-real explore test-faults test-faults-quick screenshots lint lock clean
+.PHONY: programs lock-programs
 .PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-report
 
+# Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
+# ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
+FETCH := $(BIN)/python -m replace_etcd.programs fetch
+
 setup: $(VENV)/.compiled
+	@$(FETCH) --optional
+
+programs: $(VENV)/.ready
+	@$(FETCH) --retry
 
 # Every package comes from the lock, by hash, as a wheel; the project itself is installed in place. uv does it in a tenth
 # of pip's time, but does not read pip's configuration: where that names an index, or where uv fails, pip does it.
@@ -36,7 +45,8 @@ $(VENV)/.compiled: $(VENV)/.ready
 	@$(BIN)/python -c 'import lab.supervisor, replace_etcd.api.server, worker'
 	@touch $@
 
-demo: setup
+demo: $(VENV)/.compiled
+	@$(FETCH) --optional kubernetes temporal
 	@$(BIN)/replace-etcd demo $(ARGS)
 
 # mypy needs one core for half a minute, while most tests wait.
@@ -51,6 +61,7 @@ $(VENV)/.tests-compiled: $(VENV)/.ready
 # CI has them watched: nothing that they start may look up or contact anything beyond this machine.
 WATCH ?=
 tests: $(VENV)/.tests-compiled
+	@$(FETCH) --optional
 	$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
 
 # Everything, with a real control plane and releases of etcd where KUBEBUILDER_ASSETS and ETCD_ASSETS name them.
@@ -128,6 +139,9 @@ COMPILE := pip compile --quiet --universal --generate-hashes --python-version 3.
 lock: setup
 	$(BIN)/uv $(COMPILE) --all-extras --output-file requirements.lock
 	$(BIN)/uv $(COMPILE) --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
+
+lock-programs: $(VENV)/.ready
+	$(BIN)/python -m replace_etcd.programs lock
 
 clean:
 	rm -rf $(VENV) .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

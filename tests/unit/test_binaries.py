@@ -40,11 +40,11 @@ def test_a_folder_that_is_not_there(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert etcd_assets() == []
 
 
-def test_none_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_none_is_named_or_fetched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
-    assert sentence().startswith(
-        "a real control plane needs KUBEBUILDER_ASSETS: a folder with kube-apiserver, "
-    )
+    assert sentence().startswith("Kubernetes is not installed: ")
+    assert "run `make programs`, or set KUBEBUILDER_ASSETS to a folder with kube-apiserver, " in sentence()
 
 
 def test_a_whole_one_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,87 @@
+"""The programs, and the lock that pins each package of theirs by file name and SHA-256.
+
+The lock holds no address: the channel is known by its name, so a mirror serves the same files.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import platform
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+
+CHANNEL = "conda-forge"
+LOCK_FILE = Path(__file__).with_name("lock.json")
+PLATFORMS = {"Linux x86_64": "linux-64", "Linux aarch64": "linux-aarch64"}
+
+
+class ProgramUnavailable(Exception):
+    """A program is not in the cache, or could not be fetched; the message is the reason, in one line."""
+
+
+class Program(StrEnum):
+    """A set of executables that is installed into one folder."""
+
+    KUBERNETES = "kubernetes"
+    TEMPORAL = "temporal"
+    HELM = "helm"
+    POSTGRESQL = "postgresql"
+    PROMETHEUS = "prometheus"
+
+
+# What `make lock-programs` asks the solver for. The first package gives the program its version.
+REQUIREMENTS = {
+    Program.KUBERNETES: ("kubernetes-server", "kubernetes-node", "kubernetes-client"),
+    Program.TEMPORAL: ("temporalio-cli",),
+    Program.HELM: ("kubernetes-helm",),
+    Program.POSTGRESQL: ("postgresql",),
+    Program.PROMETHEUS: ("prometheus",),
+}
+
+
+@dataclass(frozen=True)
+class Package:
+    """One archive of the channel."""
+
+    file: str
+    """Its path in the channel, such as `noarch/tzdata-2025b-h78e105d_0.conda`."""
+    sha256: str
+    size: int
+
+
+@dataclass(frozen=True)
+class LockedProgram:
+    """A program with every package that it needs on this platform."""
+
+    name: str
+    version: str
+    packages: tuple[Package, ...]
+
+    @property
+    def folder_name(self) -> str:
+        """A name that changes with any package, so that checkouts with different locks can share a cache."""
+        digest = hashlib.sha256("".join(package.sha256 for package in self.packages).encode()).hexdigest()
+        return f"{self.name}-{self.version}-{digest[:12]}"
+
+
+def locked_programs() -> dict[str, LockedProgram]:
+    """Read what the lock has for this machine's platform."""
+    entries = json.loads(LOCK_FILE.read_text()).get(PLATFORMS.get(_machine()), {})
+    return {
+        name: LockedProgram(name, entry["version"], tuple(Package(**fields) for fields in entry["packages"]))
+        for name, entry in entries.items()
+    }
+
+
+def locked(program: Program) -> LockedProgram:
+    """Return the pinned version and packages of a program."""
+    found = locked_programs().get(program)
+    if found is None:
+        raise ProgramUnavailable(f"no build from {CHANNEL} is pinned for {_machine()}")
+    return found
+
+
+def _machine() -> str:
+    return f"{platform.system()} {platform.machine()}"
