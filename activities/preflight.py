@@ -11,9 +11,10 @@ from temporalio import activity
 from replace_etcd.gather import gather
 from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.admission import check_admission
 from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
 from replace_etcd.preflight.new_member import check_new_member
-from replace_etcd.preflight.node import check_admission, check_node
+from replace_etcd.preflight.node import check_node
 from replace_etcd.preflight.objects import check_admin_cluster, check_objects
 from replace_etcd.preflight.plan import TRIES, pins_of, plan_of, run_checks, summary
 from replace_etcd.preflight.read_once import read_once

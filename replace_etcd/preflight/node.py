@@ -1,20 +1,17 @@
 """Preflight, third part: the failed pod's volume and node, its eviction, and the drain."""
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
-from replace_etcd.errors import Conflict, ReplacementError
 from replace_etcd.kubernetes.cordon import cordon_holders
 from replace_etcd.kubernetes.data_directory import LogElsewhere, data_path, log_path
 from replace_etcd.kubernetes.nodes import deleted_node, node_is_ready, node_of_volume
 from replace_etcd.kubernetes.pod_template import NotFound, uses_claim
 from replace_etcd.kubernetes.scheduling import volume_fits
-from replace_etcd.kubernetes.utility_pod import utility_pod
-from replace_etcd.models.plan import Pins
 from replace_etcd.preflight.drain import check_drain, check_eviction, check_neighbours
 from replace_etcd.preflight.new_volume import claim_being_left
 from replace_etcd.preflight.objects import find_certificates
 from replace_etcd.preflight.placement import check_readiness, look_elsewhere
 from replace_etcd.preflight.resume import is_half_done
-from replace_etcd.preflight.state import PreflightState, is_transient, run_check
+from replace_etcd.preflight.state import PreflightState, run_check
 
 
 async def check_node(state: PreflightState) -> None:
@@ -124,23 +121,6 @@ async def _node_of_the_volume(state: PreflightState) -> str | None:
         return node_of_volume(volume, state.claim) or None
     its_own = len(users) == 1 and (is_half_done(state) or not node_is_ready(users[0]))
     return str(users[0]["metadata"]["name"]) if its_own else None
-
-
-async def check_admission(state: PreflightState, pins: Pins) -> None:
-    """Check with a dry run whether quotas, policies and webhooks admit the utility Pod."""
-    manifest = utility_pod(pins, state.tools.settings, "dry-run", 0)
-    name = "admission of the utility Pod"
-    try:
-        await state.tools.cluster.create(POD, manifest, state.namespace, dry_run=True)
-    except Conflict:
-        state.findings.ok(name, "a pod with its name exists")  # left over: it is deleted first
-    except ReplacementError as error:
-        if is_transient(state, error):
-            raise
-        way_out = "change the policy or quota; it would also refuse the runbook's own utility Pod"
-        state.findings.refuse(name, f"refused in a dry run: {error}", way_out)
-    else:
-        state.findings.ok(name, "admitted in a dry run")
 
 
 def _utility_name(state: PreflightState) -> str:
