@@ -1,0 +1,104 @@
+"""The kubectl commands of a way out, each as one line for a POSIX shell; pure.
+
+A change of the pod template starts a rollout, which consults neither etcd nor a PodDisruptionBudget. With one member
+down it would restart a survivor and cost the quorum. So every edit sets `OnDelete` in the same patch, or before it.
+"""
+
+import json
+import shlex
+from typing import Any
+
+from replace_etcd.cluster import Object, Patch
+
+_ON_DELETE: Object = {"type": "OnDelete"}
+
+
+def kubectl(namespace: str, *words: str) -> str:
+    """Return a command, quoted for a shell; without a namespace for objects that have none."""
+    return shlex.join(["kubectl", *(["-n", namespace] if namespace else []), *words])
+
+
+def patch(namespace: str, kind: str, name: str, change: Object | Patch) -> str:
+    """Return the command for a strategic merge patch, or for a JSON patch if the change is a list."""
+    options = ["--type=json"] if isinstance(change, list) else []
+    return kubectl(namespace, "patch", kind, name, *options, "-p", json.dumps(change, separators=(",", ":")))
+
+
+def delete_pod(namespace: str, pod: str) -> str:
+    """Return the command after which the StatefulSet creates the pod again, from the current template."""
+    return kubectl(namespace, "delete", "pod", pod)
+
+
+def edit_config_map(namespace: str, name: str) -> str:
+    """Return the command with which a person edits a ConfigMap."""
+    return kubectl(namespace, "edit", "configmap", name)
+
+
+def edit_pod_spec(stateful_set: Object, **fields: Any) -> str:
+    """Return the command that merges fields into the spec of the pod template; None removes a field."""
+    spec = {"updateStrategy": {**_ON_DELETE, "rollingUpdate": None}, "template": {"spec": fields}}
+    return _patch_stateful_set(stateful_set, {"spec": spec})
+
+
+def edit_container(stateful_set: Object, container: str, **fields: Any) -> str:
+    """Return the command that merges fields into a container of the pod template; None removes a field."""
+    return edit_pod_spec(stateful_set, containers=[{"name": container, **fields}])
+
+
+def edit_template(stateful_set: Object, operations: Patch) -> str:
+    """Return the command for a JSON patch of the pod template."""
+    return _patch_stateful_set(stateful_set, [_replace_strategy(_ON_DELETE), *operations])
+
+
+def removal(path: str, field: str, value: object) -> Patch:
+    """Return the operations that remove an item of a list, only if it is still the one with this value."""
+    return [{"op": "test", "path": path + field, "value": value}, {"op": "remove", "path": path}]
+
+
+def stop_rollouts(stateful_set: Object) -> str:
+    """Return the command after which no change of the pod template restarts a pod."""
+    return edit_template(stateful_set, [])
+
+
+def edit_by_hand(stateful_set: Object) -> list[str]:
+    """Return the commands for an edit of the pod template that only a person can make."""
+    namespace, name = _names(stateful_set)
+    return [stop_rollouts(stateful_set), kubectl(namespace, "edit", "statefulset", name)]
+
+
+def return_to_template_of(stateful_set: Object, pod: Object) -> list[str]:
+    """Return the commands that give the StatefulSet the template from which this pod was created.
+
+    `rollout undo` alone goes to the previous revision, which no running pod may have, and starts a rollout.
+    """
+    namespace, name = _names(stateful_set)
+    revision = pod["metadata"]["labels"]["controller-revision-hash"]
+    number = kubectl(namespace, "get", "controllerrevision", revision, "-o", "jsonpath={.revision}")
+    undo = kubectl(namespace, "rollout", "undo", "statefulset", name)
+    return [stop_rollouts(stateful_set), f'{undo} --to-revision="$({number})"']
+
+
+def set_strategy(namespace: str, name: str, strategy: Object) -> str:
+    """Return the command that sets the update strategy. It may start a rollout: only while every member is healthy."""
+    return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])
+
+
+def afterwards(stateful_set: Object) -> str:
+    """Say what an edit of the template leaves to do; nothing if the strategy was `OnDelete`."""
+    strategy = stateful_set["spec"].get("updateStrategy", _ON_DELETE)
+    if strategy == _ON_DELETE:
+        return ""
+    return f"then set updateStrategy back to {strategy['type']} once every member is healthy"
+
+
+def _replace_strategy(strategy: Object) -> Object:
+    return {"op": "replace", "path": "/spec/updateStrategy", "value": strategy}
+
+
+def _names(stateful_set: Object) -> tuple[str, str]:
+    return stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+
+
+def _patch_stateful_set(stateful_set: Object, change: Object | Patch) -> str:
+    namespace, name = _names(stateful_set)
+    return patch(namespace, "statefulset", name, change)
