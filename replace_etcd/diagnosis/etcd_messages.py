@@ -1,0 +1,368 @@
+"""What etcd 3.4 to 3.7 says when a member cannot run, and which trouble each message shows.
+
+A phrase is written as in the source of etcd, bbolt or raft, with Go's format verbs. In each table the first match
+wins. A message that only names the failed step ("failed to open database", "discovery failed") is not listed: such
+a wrapper does not tell damaged data from a full volume, and a wrong "damaged" deletes intact data.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum, auto
+
+
+class Trouble(StrEnum):
+    """Why a member does not run, or takes no part in its cluster."""
+
+    # A new member with an empty data directory cures these.
+    DAMAGED_LOG = auto()
+    DAMAGED_DATABASE = auto()
+    DAMAGED_SNAPSHOT = auto()
+    DATA_LOST = auto()
+    OTHER_CLUSTER = auto()
+    REMOVED = auto()
+    DATA_DIFFERS = auto()
+
+    # A new member would meet the same.
+    CONFIGURATION = auto()
+    CERTIFICATE = auto()
+    PERMISSION = auto()
+    READ_ONLY_VOLUME = auto()
+    VOLUME_FULL = auto()
+    DISK_ERROR = auto()
+    DATA_LOCKED = auto()
+    ADDRESS = auto()
+    NAME_RESOLUTION = auto()
+    PEERS_UNREACHABLE = auto()
+    VERSION = auto()
+    OUT_OF_MEMORY = auto()
+    RESOURCE_LIMIT = auto()
+    CLOCK = auto()
+
+
+CURED_BY_REPLACEMENT = frozenset(
+    {
+        Trouble.DAMAGED_LOG,
+        Trouble.DAMAGED_DATABASE,
+        Trouble.DAMAGED_SNAPSHOT,
+        Trouble.DATA_LOST,
+        Trouble.OTHER_CLUSTER,
+        Trouble.REMOVED,
+        Trouble.DATA_DIFFERS,
+    }
+)
+
+
+@dataclass(frozen=True)
+class Message:
+    """One phrase, and the trouble that it shows."""
+
+    trouble: Trouble
+    phrase: str
+    within: tuple[str, ...] = ()
+    """An ambiguous phrase counts only if the line or the stack of the crash also contains one of these."""
+    from_etcd: bool = True
+    """False for the words of the operating system and of Go, which vary with the build."""
+
+
+def _etcd(trouble: Trouble, *phrases: str, within: tuple[str, ...] = ()) -> tuple[Message, ...]:
+    return tuple(Message(trouble, phrase, within) for phrase in phrases)
+
+
+def _system(trouble: Trouble, *phrases: str, within: tuple[str, ...] = ()) -> tuple[Message, ...]:
+    return tuple(Message(trouble, phrase, within, from_etcd=False) for phrase in phrases)
+
+
+_CERTIFICATE_FILES = (".crt:", ".key:", ".pem:", ".cer:", ".cert:")
+_READING_THE_LOG = ("read WAL", "repair WAL", "read wal error", "WAL error", "/wal.(*WAL).ReadAll")
+_OPENING_THE_DATABASE = ("open database",)
+_BBOLT = ("bbolt.", "bbolt/")
+# Later, a fault of the program is as likely as a damaged page.
+_BBOLT_AT_START = ("bbolt.Open", "bbolt.(*DB).freepages")
+
+STORAGE_CAUSES = (
+    *_system(Trouble.VOLUME_FULL, "no space left on device", "disk quota exceeded"),
+    *_system(Trouble.READ_ONLY_VOLUME, "read-only file system"),
+    *_system(
+        Trouble.DISK_ERROR,
+        "input/output error",
+        "structure needs cleaning",
+        "stale file handle",
+        "stale NFS file handle",
+        "transport endpoint is not connected",
+        "no such device",
+        ": bad message",
+    ),
+    *_system(Trouble.PERMISSION, "permission denied", "operation not permitted"),
+    *_system(
+        Trouble.OUT_OF_MEMORY, "out of memory", "cannot allocate memory", "failed to reserve page summary"
+    ),
+    *_system(
+        Trouble.RESOURCE_LIMIT,
+        "too many open files",
+        "file too large",
+        "no locks available",
+        "failed to create new OS thread",
+        "pthread_create failed",
+        "thread exhaustion",
+    ),
+)
+"""The operating system's reasons for which intact files cannot be read or written."""
+
+PEER_CAUSES = (
+    *_system(
+        Trouble.CERTIFICATE,
+        "x509: ",
+        "remote error: tls: ",
+        "tls: failed to verify",
+        "tls: client didn't provide a certificate",
+    ),
+    *_etcd(
+        Trouble.CERTIFICATE,
+        "does not match any of DNSNames",
+        "transport: certificate serial %x revoked",
+        "client certificate authentication failed",
+    ),
+    *_system(Trouble.NAME_RESOLUTION, "no such host", "server misbehaving", "lookup %s on "),
+    *_system(
+        Trouble.CONFIGURATION,
+        "tls: first record does not look like a TLS handshake",
+        "server gave HTTP response to HTTPS client",
+    ),
+)
+"""Reasons for which a connection between members fails."""
+
+_ENVIRONMENT = (
+    *_system(
+        Trouble.CERTIFICATE,
+        "no such file or directory",
+        "permission denied",
+        "is a directory",
+        within=_CERTIFICATE_FILES,
+    ),
+    *STORAGE_CAUSES,
+    *_etcd(Trouble.RESOURCE_LIMIT, "of etcd process is too low"),
+    *_etcd(Trouble.DATA_LOCKED, "fileutil: file already locked"),
+    *_system(
+        Trouble.ADDRESS,
+        "address already in use",
+        "cannot assign requested address",
+        "address family not supported",
+    ),
+    *PEER_CAUSES,
+    *_system(Trouble.CERTIFICATE, "tls: failed to ", "tls: private key ", "tls: found a certificate rather"),
+    *_etcd(
+        Trouble.CERTIFICATE,
+        "KeyFile and CertFile",
+        "ClientKeyFile and ClientCertFile",
+        "(--cert-file, --key-file) must be provided",
+        "self-signed certs",
+        "could not get certs",
+    ),
+    *_etcd(Trouble.NAME_RESOLUTION, "failed to resolve %q (", "couldn't resolve during SRV discovery"),
+    *_etcd(
+        Trouble.PEERS_UNREACHABLE,
+        "cannot fetch cluster info from peer urls",
+    ),
+    *_etcd(
+        Trouble.VERSION,
+        "incompatible with current running cluster",
+        "invalid downgrade; ",
+        "cluster cannot be downgraded",
+        "version %q is not supported",
+        "unsupported storage version",
+        "changing major storage version is not supported",
+        "cannot downgrade storage",
+        "illegal v2store content",
+        "detected disallowed custom content in v2store",
+        "detected disallowed v2 WAL",
+        "v2 http proxy has already been deprecated",
+    ),
+    *_system(
+        Trouble.CONFIGURATION, "flag provided but not defined", "flag needs an argument", "bad flag syntax"
+    ),
+    *_system(Trouble.CONFIGURATION, " for flag -", "invalid boolean ", "not a directory"),
+    *_etcd(
+        Trouble.CONFIGURATION,
+        # Every error of the flags, the variables and the configuration file is inside one of the first two.
+        "failed to verify flags",
+        "error verifying flags",
+        "conflicting environment variable",
+        "unrecognized level: ",
+        "unknown level %q",
+        "unknown log-output",
+        "error setting up initial cluster",
+        "error parsing CompactionRetention",
+        "unexpected TLS cipher suite",
+        "unexpected TLS version",
+        "are mutually exclusive",
+        "cannot bind both",
+        "couldn't find local name",
+        "but missing from --initial-",
+        "to match --initial-cluster=",
+        "has duplicate url",
+        "initial cluster unset and no discovery",
+        "discovery URL should not be set when joining",
+        "cannot find local etcd member",
+        "PeerURLs: no match found for existing member",
+        "member exists with identical ID",
+        "both member and proxy directories exist",
+        "Both member and proxy directories exist",
+        "distributed tracing configurition is not valid",
+        "unexpected error setting up",
+        "discovery token",
+    ),
+)
+
+_DATA = (
+    *_etcd(Trouble.REMOVED, "the member has been permanently removed from the cluster"),
+    *_etcd(Trouble.DATA_DIFFERS, "found data inconsistency with peers", "'s hash %d != %s's hash %d"),
+    *_etcd(
+        Trouble.DATA_LOST,
+        "member %s has already been bootstrapped",
+        "member count is unequal",
+        "tocommit(%d) is out of range [lastIndex(%d)]",
+    ),
+    *_etcd(
+        Trouble.DAMAGED_LOG,
+        "walpb: crc mismatch",
+        "wal: crc mismatch",
+        "wal: conflicting metadata found",
+        "wal: file not found",
+        "wal: file sequence numbers (starting from %d) do not increase continuously",
+        "wal: snapshot mismatch",
+        "wal: snapshot not found",
+        "wal: slice bounds out of range",
+        "max entry size limit exceeded",
+        "unexpected block type %d",
+        "state.commit %d is out of range [%d, %d]",
+        "missing log entry [last: %d, append at: %d]",
+        "entry %d conflict with committed entry",
+    ),
+    *_etcd(Trouble.DAMAGED_LOG, "proto: Record: ", "proto: wrong wireType", within=_READING_THE_LOG),
+    *_etcd(
+        Trouble.DAMAGED_DATABASE,
+        "snap: snapshot file doesn't exist",
+        "database file (%v) of the backend is missing",
+        "does not match with snapshot (index %d)",
+        "freepages: failed to get all reachable pages",
+        "bolt.DB.meta(): invalid meta pages",
+        "Page expected to be: %v, but self identifies as %v",
+        "has unexpected type/flags: %x",
+        "invalid page type: %d: %x",
+        "invalid freelist page: %d",
+        "page %d already freed",
+        "cannot free page 0 or 1",
+        "above high water mark",
+        "misplaced bucket header",
+        "unexpected bucket header flag",
+        "inline bucket non-zero page access",
+        "failed to unmarshal mvccpb.KeyValue",
+        "cannot unmarshal event",
+        "range failed to find revision pair",
+        "range cannot find rev",
+        "'put' with an unexpected smaller revision",
+        "put with unexpected smaller revision",
+        "invalid revision length: %d",
+        "invalid separator in bucket key",
+        "lease ID must be 8-byte",
+        "failed to unmarshal lease proto item",
+        "couldn't read members from backend",
+        "annot unmarshal confState json retrieved from the backend",
+    ),
+    *_etcd(
+        Trouble.DAMAGED_DATABASE,
+        "invalid database",
+        "checksum error",
+        "file size too small",
+        within=_OPENING_THE_DATABASE,
+    ),
+    # A read of the mapped database beyond the end of the file.
+    *_system(Trouble.DAMAGED_DATABASE, "SIGBUS: bus error", within=_BBOLT),
+    *_system(
+        Trouble.DAMAGED_DATABASE,
+        "SIGSEGV: segmentation violation",
+        "index out of range",
+        "slice bounds out of range",
+        within=_BBOLT_AT_START,
+    ),
+    *_etcd(
+        Trouble.DAMAGED_SNAPSHOT,
+        "snap: crc mismatch",
+        "snap: empty snapshot",
+    ),
+)
+
+FATAL = (*_ENVIRONMENT, *_DATA)
+"""What is looked for in the lines with which etcd ends. The environment comes first: it wins over the data."""
+
+EXITS = (
+    "failed to verify flags",
+    "error verifying flags",
+    "the member has been permanently removed from the cluster",
+    "failed to bootstrap; discovery token was already used",
+)
+"""etcd ends after a message or an error that begins like this, although the level is only warning or error."""
+
+STORAGE_WARNINGS = (
+    "failed to create backup file",
+    "failed to copy",
+    "failed to truncate",
+    "failed to fsync",
+    "failed to read file",
+    "failed to repair",
+    "could not repair",
+    "failed to read a snap file",
+    "cannot read file",
+)
+"""How the warnings begin whose cause etcd leaves out of its fatal line, which then reads like damage."""
+
+PEER_WARNINGS = (
+    "prober detected unhealthy status",
+    "health check for peer",
+    "peer became inactive",
+    "failed to dial",
+    "failed to reach the peer URL",
+    "failed to reach the peerURL",
+    "failed to get cluster response",
+    "could not get cluster response",
+    "failed to resolve URL Host",
+    "failed resolving host",
+)
+"""How the warnings begin with which a member reports a failed connection to a peer."""
+
+RUNNING = (
+    *_etcd(
+        Trouble.DATA_LOCKED,
+        "db file is flocked by another process",
+        "another etcd process is using",
+    ),
+    *_etcd(
+        Trouble.VERSION,
+        "request sent was ignored by remote peer due to server version incompatibility",
+        "request sent was ignored by peer %s (server version incompatible)",
+        "failed version compatibility check",
+        "request version incompatibility",
+    ),
+    *_etcd(
+        Trouble.OTHER_CLUSTER,
+        "request cluster ID mismatch",
+        "request sent was ignored by remote peer due to cluster ID mismatch",
+        "request sent was ignored due to cluster ID mismatch",
+        "request sent was ignored (cluster ID mismatch",
+    ),
+    *_etcd(
+        Trouble.DATA_DIFFERS,
+        "found different hash values from remote peer",
+        "found hash mismatch",
+        "same compact revision then hashes must match",
+        "Detected compaction hash mismatch",
+    ),
+)
+"""How the lines begin with which a running member reports trouble. A healthy member logs most of them about a peer."""
+
+CLOCK_WARNINGS = ("prober found high clock drift", "the clock difference against peer")
+
+STARTS = ("Running: ", "etcd Version: ")
+"""The first message of a process. An entrypoint script may start etcd more than once in one container."""
+
+RECOVERIES = ("ready to serve client requests", "published local member", "raft.node: %x elected leader")
+"""After one of these messages, earlier warnings about peers are out of date."""
