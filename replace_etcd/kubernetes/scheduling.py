@@ -1,24 +1,27 @@
 """Which nodes a pod could run on, by what its spec and its volume require; pure.
 
 Only what is *required* counts, as in the scheduler's filters
-(https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/). Free capacity is not checked: the pod may
-fail to start on a node without an obstacle, but cannot start on one with an obstacle.
+(https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/). The pod may fail to start on a node without
+an obstacle, but cannot start on one with an obstacle. `node_fit` has the filters that depend on the node's other pods.
 """
 
+import math
 from collections.abc import Callable
 from typing import Any
 
 from replace_etcd.cluster import Object
 
 HOSTNAME = "kubernetes.io/hostname"
+NAMESPACE_NAME = "kubernetes.io/metadata.name"
+CORDON = "node.kubernetes.io/unschedulable"
 BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 _COMPARE: dict[str, Callable[[str | None, list[str]], bool]] = {
     "In": lambda value, values: value in values,
     "NotIn": lambda value, values: value not in values,
     "Exists": lambda value, _: value is not None,
     "DoesNotExist": lambda value, _: value is None,
-    "Gt": lambda value, values: value is not None and int(value) > int(values[0]),
-    "Lt": lambda value, values: value is not None and int(value) < int(values[0]),
+    "Gt": lambda value, values: _number(value) > _number(values[0]),
+    "Lt": lambda value, values: _number(value) < _number(values[0]),
 }
 
 
@@ -28,30 +31,59 @@ Domain = tuple[str, str]
 
 def obstacles(pod: Object, node: Object, volume: Object | None, excluded: set[Domain]) -> list[str]:
     """Return what keeps the pod off the node; its anti-affinity keeps it off the `excluded` domains."""
-    spec, labels = pod["spec"], _labels(node)
     found = []
     if volume is not None and not volume_fits(volume, node):
         found.append("the volume's node affinity")
-    if any(labels.get(key) != value for key, value in (spec.get("nodeSelector") or {}).items()):
-        found.append("its node selector")
-    if not _matches_node(_required(spec, "nodeAffinity"), node):
-        found.append("its node affinity")
-    if any(labels.get(key) == value for key, value in excluded):
+    found += unmet_selectors(pod, node)
+    if any(labels_of(node).get(key) == value for key, value in excluded):
         found.append("its anti-affinity")
-    return found + _untolerated_taints(spec, node)
+    return found + [f"the taint {taint['key']}" for taint in untolerated_taints(pod, node)]
+
+
+def unmet_selectors(pod: Object, node: Object) -> list[str]:
+    """Return which of the pod's node selector and node affinity the node does not match."""
+    spec, found = pod["spec"], []
+    if not (spec.get("nodeSelector") or {}).items() <= labels_of(node).items():
+        found.append("its node selector")
+    if not _matches_node(required(spec, "nodeAffinity"), node):
+        found.append("its node affinity")
+    return found
 
 
 def excluded_domains(pod: Object, others: list[Object], nodes: list[Object]) -> set[Domain]:
     """Return where the pod's required anti-affinity forbids it to run; it is the same for each of hundreds of nodes."""
-    labels = {node["metadata"]["name"]: _labels(node) for node in nodes}
+    labels = {node["metadata"]["name"]: labels_of(node) for node in nodes}
     found = set()
-    for term in _required(pod["spec"], "podAntiAffinity") or []:
-        key, selector = term["topologyKey"], term.get("labelSelector") or {}
+    for term in required(pod["spec"], "podAntiAffinity") or []:
+        key = term["topologyKey"]
         for other in others:
             value = labels.get(other["spec"].get("nodeName") or "", {}).get(key)
-            if value is not None and matches_labels(selector, _labels(other)):
+            if value is not None and selects(term, pod, other):
                 found.add((key, value))
     return found
+
+
+def selects(term: Object, owner: Object, other: Object) -> bool:
+    """Whether an affinity term or a spread constraint of the pod `owner` counts the other pod.
+
+    Of a namespace only the name is known, so a selector for its other labels selects no namespace.
+    """
+    namespace, by_labels = other["metadata"].get("namespace", ""), term.get("namespaceSelector")
+    if by_labels is None:
+        in_scope = namespace in (term.get("namespaces") or [owner["metadata"].get("namespace", "")])
+    else:
+        keys = {each["key"] for each in by_labels.get("matchExpressions") or []}
+        in_scope = namespace in (term.get("namespaces") or []) or (
+            keys <= {NAMESPACE_NAME} and matches_labels(by_labels, {NAMESPACE_NAME: namespace})
+        )
+    own, theirs = labels_of(owner), labels_of(other)
+    return (
+        in_scope
+        and term.get("labelSelector") is not None
+        and matches_labels(term["labelSelector"], theirs)
+        and all(theirs.get(key) == own[key] for key in term.get("matchLabelKeys") or [] if key in own)
+        and all(theirs.get(key) != own[key] for key in term.get("mismatchLabelKeys") or [] if key in own)
+    )
 
 
 def volume_fits(volume: Object, node: Object) -> bool:
@@ -65,7 +97,8 @@ def soft_anti_affinity(pod: Object) -> bool:
     return not anti.get("requiredDuringSchedulingIgnoredDuringExecution")
 
 
-def _required(spec: Object, kind: str) -> Any:
+def required(spec: Object, kind: str) -> Any:
+    """Return the required part of `nodeAffinity`, `podAffinity` or `podAntiAffinity`; None if there is none."""
     affinity = (spec.get("affinity") or {}).get(kind) or {}
     return affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
 
@@ -76,7 +109,7 @@ def _matches_node(selector: Object | None, node: Object) -> bool:
         return True
     name = {"metadata.name": node["metadata"]["name"]}
     return any(
-        _all_match(term.get("matchExpressions") or [], _labels(node))
+        _all_match(term.get("matchExpressions") or [], labels_of(node))
         and _all_match(term.get("matchFields") or [], name)
         for term in selector["nodeSelectorTerms"]
         if term.get("matchExpressions") or term.get("matchFields")
@@ -95,16 +128,16 @@ def matches_labels(selector: Object, labels: dict[str, str]) -> bool:
     )
 
 
-def _untolerated_taints(spec: Object, node: Object) -> list[str]:
+def untolerated_taints(pod: Object, node: Object) -> list[Object]:
     """Return the taints without a toleration; a cordon counts as one even before its taint is set."""
     taints = [taint for taint in node["spec"].get("taints") or [] if taint["effect"] in BLOCKING_EFFECTS]
-    cordon = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+    cordon = {"key": CORDON, "effect": "NoSchedule"}
     if node["spec"].get("unschedulable") and not any(taint["key"] == cordon["key"] for taint in taints):
         taints.append(cordon)
     return [
-        f"the taint {taint['key']}"
+        taint
         for taint in taints
-        if not any(_tolerates(toleration, taint) for toleration in spec.get("tolerations") or [])
+        if not any(_tolerates(toleration, taint) for toleration in pod["spec"].get("tolerations") or [])
     ]
 
 
@@ -114,8 +147,16 @@ def _tolerates(toleration: Object, taint: Object) -> bool:
     if toleration.get("operator") == "Exists":
         return toleration.get("key") in (None, "", taint["key"])
     same = toleration.get("key") == taint["key"]
+    if toleration.get("operator") in ("Gt", "Lt"):
+        return same and _COMPARE[toleration["operator"]](taint.get("value"), [toleration["value"]])
     return same and (toleration.get("value") or "") == (taint.get("value") or "")
 
 
-def _labels(found: Object) -> dict[str, str]:
+def labels_of(found: Object) -> dict[str, str]:
+    """Return the labels of an object."""
     return found["metadata"].get("labels") or {}
+
+
+def _number(text: str | None) -> float:
+    """Return an integer label; any other is neither greater nor less than a number."""
+    return int(text) if text and text.removeprefix("-").isdecimal() else math.nan

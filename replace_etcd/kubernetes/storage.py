@@ -1,17 +1,14 @@
-"""Which PersistentVolume a claim can get, where nothing creates volumes on demand; pure.
+"""Whether a claim has a usable PersistentVolume, and which one it can get where nothing creates volumes; pure.
 
 https://kubernetes.io/docs/concepts/storage/persistent-volumes/#binding
 """
 
-import re
-
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.resources import quantity
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 RETAIN = "Retain"
 KEPT_FOR = "replace-etcd/kept-for"  # on a PersistentVolume that was left on a dead node: whose it was, and its policy
-_UNITS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "T": 10**12, "P": 10**15}
-_UNITS |= {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40, "Pi": 2**50}
 
 
 def fits_claim(volume: Object, wanted: Object) -> bool:
@@ -23,11 +20,27 @@ def fits_claim(volume: Object, wanted: Object) -> bool:
         and (offered.get("storageClassName") or "") == (wanted.get("storageClassName") or "")
         and (offered.get("volumeMode") or "Filesystem") == (wanted.get("volumeMode") or "Filesystem")
         and set(wanted["accessModes"]) <= set(offered["accessModes"])
-        and _size(offered["capacity"]["storage"]) >= _size(wanted["resources"]["requests"]["storage"])
+        and quantity(offered["capacity"]["storage"]) >= quantity(wanted["resources"]["requests"]["storage"])
     )
 
 
-def _size(quantity: str) -> float:
-    """Return a quantity such as 10Gi as a number of bytes."""
-    number, unit = re.fullmatch(r"([0-9.]+(?:[eE][0-9]+)?)([A-Za-z]*)", str(quantity)).groups()  # type: ignore[union-attr]
-    return float(number) * _UNITS[unit]
+def claim_problem(claim: Object) -> str:
+    """Return why no new pod can use the claim; empty if one can."""
+    name, phase = claim["metadata"]["name"], (claim.get("status") or {}).get("phase", "Bound")
+    if since := claim["metadata"].get("deletionTimestamp"):
+        return f"claim {name} is being deleted since {since}"
+    return "" if phase == "Bound" else f"claim {name} is {phase}, not Bound"
+
+
+def volume_problem(name: str, volume: Object | None) -> str:
+    """Return why a new pod cannot rely on the PersistentVolume of a bound claim; empty if it can."""
+    if volume is None:
+        return f"PersistentVolume {name} does not exist"
+    if since := volume["metadata"].get("deletionTimestamp"):
+        return f"PersistentVolume {name} is being deleted since {since}"
+    status = volume.get("status") or {}
+    if status.get("phase") in ("Failed", "Released"):
+        return ": ".join(
+            filter(None, [f"PersistentVolume {name} is {status['phase']}", status.get("message")])
+        )
+    return ""

@@ -9,7 +9,7 @@ from collections.abc import Coroutine
 from enum import StrEnum
 from typing import Any
 
-from replace_etcd.cluster import CLAIM, NODE, POD, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
 from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.answers import Answer, AnswerKind
 from replace_etcd.etcd.etcdctl import Alarm, MemberStatus, same_member
@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.pod_template import uses_claim
 from replace_etcd.kubernetes.stateful_set import must_be_edited
 from replace_etcd.models.plan import Member, Pins
 from replace_etcd.preflight.budget import must_keep_quorum
+from replace_etcd.preflight.recheck_new_pod import NewPodObjects, recheck_new_pod
 from replace_etcd.toolbox import Toolbox
 
 
@@ -124,6 +125,7 @@ class _Objects:
         self._moment = moment
         self.changed: list[str] = []
         self.not_yet: list[str] = []
+        self._read = NewPodObjects()
 
     async def check(self) -> None:
         """Ask for all of them at once."""
@@ -133,6 +135,9 @@ class _Objects:
             *(self._claim(), self._node(), self._pods()),
         )
         await gather(*(self._asked(part) for part in parts))
+        if not (self.changed or self.not_yet):
+            is_evicted = self._moment is Moment.REMOVAL
+            await self._asked(recheck_new_pod(self._tools, self._pins, self._read, is_evicted=is_evicted))
 
     async def _asked(self, part: Coroutine[Any, Any, None]) -> None:
         """Ask for one part: what cannot be asked now may be later, but for a right that is missing."""
@@ -156,6 +161,10 @@ class _Objects:
             raise PreconditionFailed(f"claim {pins.claim} is not the one of the plan")
         if claim["metadata"].get("deletionTimestamp"):
             raise PreconditionFailed(f"claim {pins.claim} is being deleted")
+        self._read.claim = claim
+        volume = (claim.get("spec") or {}).get("volumeName")
+        if volume and self._moment is Moment.REMOVAL:
+            self._read.volume = await self._tools.cluster.get(VOLUME, volume)
 
     async def _node(self) -> None:
         """The node is that of the plan, and Ready if it was so; before the removal it is cordoned as well."""
@@ -165,6 +174,7 @@ class _Objects:
             raise PreconditionFailed(f"node {pins.node} is not the one of the plan")
         if node is None:
             return
+        self._read.node = node
         if self._moment is Moment.REMOVAL:
             must_be_cordoned(node, pins)
         if pins.node_ready and not node_is_ready(node):
@@ -175,7 +185,7 @@ class _Objects:
 
         Before the removal the successor of the evicted pod has no node.
         """
-        pods = await self._tools.cluster.find(POD, self._pins.user_cluster)
+        pods = self._read.pods = await self._tools.cluster.find(POD, self._pins.user_cluster)
         if self._moment is Moment.REMOVAL:
             replica = self._pins.replica
             must_be_unscheduled(

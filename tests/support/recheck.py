@@ -28,9 +28,9 @@ def still() -> ScriptedEtcd:
     spec = {"updateStrategy": {"type": "OnDelete"}, "template": template}
     etcd.objects = {
         (STATEFUL_SET.plural, "kube-etcd"): {"metadata": {"uid": PINS.stateful_set_uid}, "spec": spec},
-        (CLAIM.plural, PINS.claim): {"metadata": {"uid": PINS.claim_uid}},
+        (CLAIM.plural, PINS.claim): {"metadata": {"name": PINS.claim, "uid": PINS.claim_uid}},
         (NODE.plural, PINS.node): {
-            "metadata": {"uid": PINS.node_uid},
+            "metadata": {"name": PINS.node, "uid": PINS.node_uid},
             "spec": {"unschedulable": True},
             "status": READY,
         },

@@ -1,0 +1,92 @@
+"""What a pod takes from a node and from a ResourceQuota; pure.
+
+https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/#resource-sharing-within-containers
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from decimal import Decimal
+
+from replace_etcd.cluster import Object
+
+Amounts = dict[str, Decimal]
+_DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
+_BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
+_QUANTITY = re.compile(r"([+-]?[0-9.]+(?:[eE][+-]?[0-9]+)?)([A-Za-z]*)")
+_EXCEEDED = re.compile(r"exceeded quota: \S+, requested: (\S+), used: (\S+), limited: (\S+)")
+
+
+def quantity(text: object) -> Decimal:
+    """Return a quantity such as 10Gi or 250m as a number."""
+    match = _QUANTITY.fullmatch(str(text))
+    if match is None:
+        raise ValueError(f"{text!r} is not a Kubernetes quantity")
+    number, unit = Decimal(match[1]), match[2]
+    return number * Decimal(2) ** _BINARY[unit] if unit in _BINARY else number.scaleb(_DECIMAL[unit])
+
+
+def has_ended(pod: Object) -> bool:
+    """Whether the pod is in a terminal phase, in which neither the scheduler nor a quota counts it."""
+    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
+
+
+def lasting_containers(spec: Object) -> list[Object]:
+    """Return the containers that run as long as the pod does: the regular ones and the sidecars."""
+    sidecars = [each for each in spec.get("initContainers") or [] if each.get("restartPolicy") == "Always"]
+    return [*sidecars, *(spec.get("containers") or [])]
+
+
+def demands(pod: Object, field: str = "requests") -> Amounts:
+    """Return the pod's effective `requests` or `limits`."""
+    spec = pod["spec"]
+    peaks = [total(_stated(each, field) for each in lasting_containers(spec))]
+    sidecars: Amounts = {}
+    for container in spec.get("initContainers") or []:
+        peaks.append(total([sidecars, _stated(container, field)]))
+        if container.get("restartPolicy") == "Always":
+            sidecars = peaks[-1]
+    highest = {name: max(peak.get(name, Decimal()) for peak in peaks) for name in total(peaks)}
+    of_pod = _amounts((spec.get("resources") or {}).get(field))
+    return total([highest | of_pod, _amounts(spec.get("overhead"))])
+
+
+def total(parts: Iterable[Amounts]) -> Amounts:
+    """Return the sum for each resource."""
+    sums: Amounts = defaultdict(Decimal)
+    for part in parts:
+        for name, amount in part.items():
+            sums[name] += amount
+    return dict(sums)
+
+
+def fits_quota_without(refusal: str, leaving: Iterable[Object]) -> bool:
+    """Whether the API server's refusal is that of a quota which has enough room once these pods are gone."""
+    match = _EXCEEDED.search(refusal)
+    if match is None:
+        return False
+    requested, used, limited = (
+        _amounts(dict(entry.split("=") for entry in listed.split(","))) for listed in match.groups()
+    )
+    freed = total(_charged(pod) for pod in leaving)
+    return all(used[name] - freed.get(name, 0) + requested[name] <= limited[name] for name in requested)
+
+
+def _charged(pod: Object) -> Amounts:
+    """Return what the pod is charged, under each name that a quota can give it."""
+    charged = {"count/pods": Decimal(1)}
+    if not has_ended(pod):
+        charged |= {"pods": Decimal(1), **demands(pod)}
+        for field in ("requests", "limits"):
+            charged |= {f"{field}.{name}": amount for name, amount in demands(pod, field).items()}
+    return charged
+
+
+def _stated(container: Object, field: str) -> Amounts:
+    """A limit without a request is also the request; the API server writes that into pods, but not into templates."""
+    resources = container.get("resources") or {}
+    return _amounts(resources.get("limits")) | _amounts(resources.get(field))
+
+
+def _amounts(written: Object | None) -> Amounts:
+    return {name: quantity(text) for name, text in (written or {}).items()}

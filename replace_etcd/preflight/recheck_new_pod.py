@@ -1,0 +1,61 @@
+"""Right before the eviction and the removal: whether the new pod can still start, from objects that are read anyway.
+
+After the eviction the controller creates the new pod, which waits behind the cordon. That pod has been admitted, and is
+the one that will run, so it is judged instead of the template.
+"""
+
+from dataclasses import dataclass, field
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.kubernetes.new_pod import lasting_finalizers, new_pod, try_admission
+from replace_etcd.kubernetes.node_fit import obstacles_on
+from replace_etcd.kubernetes.nodes import node_is_ready
+from replace_etcd.kubernetes.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.storage import claim_problem, volume_problem
+from replace_etcd.kubernetes.utility_pod import utility_pod_name
+from replace_etcd.models.plan import Pins
+from replace_etcd.toolbox import Toolbox
+
+
+@dataclass
+class NewPodObjects:
+    """The objects as the recheck has read them; `volume` is read only before the removal."""
+
+    claim: Object = field(default_factory=dict)
+    volume: Object | None = None
+    node: Object = field(default_factory=dict)
+    pods: list[Object] = field(default_factory=list)
+
+
+async def recheck_new_pod(tools: Toolbox, pins: Pins, read: NewPodObjects, *, is_evicted: bool) -> None:
+    """Raise `PreconditionFailed` with all that would keep the old pod from ending or the new pod from starting.
+
+    Nothing is checked for a member that is already removed, which can only gain by going on, nor on a node that is
+    left, because the plan is made again on the next node.
+    """
+    if pins.is_removed or pins.volume_to_leave:
+        return
+    pods = {pod["metadata"]["name"]: pod for pod in read.pods}
+    pod = pods.pop(pins.replica, None)
+    utility = pods.pop(utility_pod_name(pins, tools.settings), None)
+    problems = [claim_problem(read.claim)]
+    if not is_evicted:
+        survivors = [pods[survivor.pod] for survivor in pins.survivors]
+        if pod is not None and (finalizers := lasting_finalizers(pod, survivors)):
+            problems.append(f"pod {pins.replica} would not end: it has the finalizer {', '.join(finalizers)}")
+    else:
+        if name := (read.claim.get("spec") or {}).get("volumeName"):
+            problems.append(volume_problem(name, read.volume))
+        if pod is None:
+            pod = new_pod(await read_stateful_set(tools, pins), pins.replica)
+            if refused := (await try_admission(tools.cluster, pod, [utility] if utility else [])).refused:
+                problems.append(f"the new pod is not admitted: {refused}")
+        if node_is_ready(read.node):
+            others = list(pods.values())
+            found = obstacles_on(read.node, pod, others=others, nodes=[read.node], volume=read.volume)
+            problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
+    if any(problems):
+        raise PreconditionFailed("; ".join(filter(None, problems)))
+    if is_evicted and pod is not None and (gates := pod["spec"].get("schedulingGates")):
+        raise NotYet(f"the new pod still has the scheduling gate {', '.join(gate['name'] for gate in gates)}")
