@@ -8,16 +8,18 @@ from contextlib import AsyncExitStack
 from dataclasses import asdict
 from pathlib import Path
 
+import jsonpatch
+
 from lab import fixture, judge, observe
 from lab.binaries import etcd_folder
 from lab.control_plane import ControlPlane
-from lab.control_plane.real import RealControlPlane
+from lab.control_plane.real import SERVICE_NETWORK, RealControlPlane
 from lab.etcd_gateway import EtcdGateway, Login
 from lab.etcd_release import read_release
 from lab.etcd_users import enable_authentication
 from lab.faults import Faults
 from lab.fixture.hosted import ROOT_PASSWORD, HostedPki, hosted
-from lab.fixture.names import NAMESPACE, NODE_LABELS, nodes, replicas
+from lab.fixture.names import NAMESPACE, NODE_LABELS, disk_of, node_of, nodes, replicas
 from lab.fixture.shapes import Objects
 from lab.fixture.user_cluster import spare_volume
 from lab.history import History
@@ -27,6 +29,9 @@ from lab.nodes.cluster import Nodes, UnknownPod
 from lab.nodes.runtime import Folders
 from lab.options import LabOptions
 from lab.pki import AdminPki, EtcdPki
+from lab.real_nodes.cluster import RealNodes
+from lab.real_nodes.models import Reset
+from lab.real_nodes.network import GATEWAY
 from lab.seed_controller import SeedController
 from lab.workload import PREFIX
 from lab.writers import Writers
@@ -41,59 +46,106 @@ class AdminCluster:
     def __init__(
         self, options: LabOptions, certificates: Path, data: Path, progress: Callable[[str], None]
     ) -> None:
-        self.options = options
+        self.options = self._first_options = options
         self.data = data
-        self.pki = AdminPki(data / "pki")
         self.shape = fixture.facts_of(options)
         self.replicas = self.shape.replicas(options.members)
-        labels = {**NODE_LABELS, "kubernetes.io/hostname": self.shape.hostname}
-        names = nodes(options.members + options.spare_nodes)
-        self.nodes = Nodes(names, labels, Folders(data, etcd_folder(options.etcd)))
+        names, labels = nodes(options.members + options.spare_nodes), node_labels(options)
+        self.nodes: Nodes | RealNodes
+        if options.nodes == "real":
+            self.pki = AdminPki(data / "pki", (GATEWAY, str(SERVICE_NETWORK[1])))
+            self.nodes = RealNodes(names, labels, data, API_PORT)
+        else:
+            self.pki = AdminPki(data / "pki")
+            self.nodes = Nodes(names, labels, Folders(data, etcd_folder(options.etcd)))
         self.control_plane = control_plane(options, data / "control-plane", self.pki)
+        self._certificates = certificates
         self._etcd_pki = etcd_pki(options, certificates)
         self._login = Login()
         self._progress = progress
         self._stack = AsyncExitStack()
+        self._of_user_cluster = AsyncExitStack()
+        """What ends with the user cluster: its writers, its history and its controller."""
         self._before: ObjectsView | None = None
         self.failed: str | None = None
         self.fault: Fault | None = None
+
+    @property
+    def real_nodes(self) -> RealNodes:
+        """The nodes, for a request that simulated nodes cannot serve."""
+        if not isinstance(self.nodes, RealNodes):
+            raise LookupError("this lab has simulated nodes; start it with --nodes real")  # noqa: TRY004
+        return self.nodes
 
     async def start(self) -> None:
         """Bring everything up; it is whole when this returns."""
         await self.nodes.prepare()
         self._stack.push_async_callback(self.control_plane.stop)
-        program = etcd_folder(self.options.etcd) / "etcd"
-        _, release = await asyncio.gather(self.control_plane.start(), read_release(program))
+        _, objects = await asyncio.gather(self.control_plane.start(), self._objects(Reset()))
         self._progress(f"the API server answers (Kubernetes {self.control_plane.version})")
         self.client = await self._stack.enter_async_context(
             KubeClient.from_kubeconfig(self.control_plane.kubeconfig)
         )
-        self.gateway = self._gateway()
-        self._stack.push_async_callback(self.gateway.close)
-        self.workload = await self._stack.enter_async_context(Writers(self._gateway(), self.replicas))
-        self.faults = Faults(self.nodes, self.data, self.client, self.shape)
-        self.history = History(self.client, self.replicas, self.shape.budget)
         self._stack.push_async_callback(self.nodes.stop)  # also for a start that is broken off in the middle
-        await self._populate(fixture.etcd_objects(self.options, self._etcd_pki.files, release))
-        if self.shape.reconciled:
-            controller = SeedController(self.client, self.shape)
-            self._stack.push_async_callback(controller.stop)
-            await controller.start()
-        await self._grow()
-        self.nodes.pace.like_a_cluster()
-        self._before = await observe.objects(self.client, self.shape)
-        self.history.start()
-        self._stack.push_async_callback(self.history.stop)
+        self._stack.push_async_callback(self._of_user_cluster.aclose)
+        without_controller = nodes(self.options.members) if isinstance(self.nodes, Nodes) else ()
+        await asyncio.gather(
+            self.nodes.start(self.client, self.pki),
+            fixture.apply_cluster_wide(self.client, without_controller),
+        )
+        await self._start_user_cluster(objects)
+        if isinstance(self.nodes, Nodes):
+            self.nodes.pace.like_a_cluster()
 
     async def stop(self) -> None:
         """End what has an end of its own; the namespaces take the rest."""
         await self._stack.aclose()
 
+    async def reset(self, wanted: Reset) -> None:
+        """Replace the user cluster by a new and healthy one on the same real nodes; the judge begins anew."""
+        real_nodes = self.real_nodes
+        options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
+        self.options, self.shape = options, fixture.facts_of(options)
+        self.replicas = self.shape.replicas(options.members)
+        self.failed = self.fault = None
+        await self._of_user_cluster.aclose()
+        await real_nodes.clear(self.client, node_labels(options))
+        self._etcd_pki = etcd_pki(options, self._certificates)
+        await self._start_user_cluster(await self._objects(wanted))
+
+    async def _objects(self, wanted: Reset) -> Objects:
+        """Render the user cluster's etcd; for real nodes, publish its images, too."""
+        etcd = etcd_folder(self.options.etcd)
+        objects = fixture.etcd_objects(self.options, self._etcd_pki.files, await read_release(etcd / "etcd"))
+        if isinstance(self.nodes, RealNodes):
+            await self.nodes.publish_only(fixture.images(objects), etcd, wanted.images)
+        try:
+            objects.stateful_set = jsonpatch.apply_patch(objects.stateful_set, wanted.patch)
+        except (jsonpatch.JsonPatchException, jsonpatch.JsonPointerException) as error:
+            raise ValueError(f"the patch does not fit the StatefulSet: {error}") from error
+        return objects
+
+    async def _start_user_cluster(self, objects: Objects) -> None:
+        stack = self._of_user_cluster
+        self.gateway = self._gateway()
+        stack.push_async_callback(self.gateway.close)
+        self.workload = await stack.enter_async_context(Writers(self._gateway(), self.replicas))
+        self.faults = Faults(self.nodes, self.data, self.client, self.shape)
+        self.history = History(self.client, self.replicas, self.shape.budget)
+        await self._populate(objects)
+        if self.shape.reconciled:
+            controller = SeedController(self.client, self.shape)
+            stack.push_async_callback(controller.stop)
+            await controller.start()
+        await self._grow()
+        self._before = await observe.objects(self.client, self.shape)
+        self.history.start()
+        stack.push_async_callback(self.history.stop)
+
     async def _populate(self, objects: Objects) -> None:
-        await asyncio.gather(
-            self.nodes.start(self.client, self.pki),
-            fixture.apply(self.client, objects, self.shape),
-        )
+        for replica in self.replicas:
+            self._create_disk(node_of(replica), replica)
+        await fixture.apply(self.client, objects, self.shape)
         await self._add_spare_disks()
         self._progress(f"{COUNT[len(self.replicas)]} nodes are registered, the user cluster is starting")
         await observe.until_whole(self.client, len(self.replicas), self.shape.budget)
@@ -109,7 +161,13 @@ class AdminCluster:
         if options.spare_disk:
             disks["spare"] = nodes(members)[-1]
         for name, node in disks.items():
+            self._create_disk(node, name)
             await self.client.create("persistentvolumes", spare_volume(self.shape.hostname_of(node), name))
+
+    def _create_disk(self, node: str, name: str) -> None:
+        """A real kubelet does not create the directory of a local volume."""
+        if isinstance(self.nodes, RealNodes):
+            self.nodes.agent(node).path(disk_of(name)).mkdir(parents=True)
 
     async def _grow(self) -> None:
         if self.options.database_size:
@@ -121,12 +179,15 @@ class AdminCluster:
 
     def _address(self, replica: str) -> str:
         try:
-            _, record = self.nodes.find(NAMESPACE, replica)
+            if isinstance(self.nodes, RealNodes):
+                address = self.nodes.address(NAMESPACE, replica)
+            else:
+                address = self.nodes.find(NAMESPACE, replica)[1].address
         except UnknownPod as error:
             raise LookupError(str(error)) from error
-        if not record.address:
+        if not address:
             raise LookupError(f"{replica} has no address yet")
-        return record.address
+        return address
 
     async def destroy(self, replica: str, fault: Fault) -> str:
         """Break a member, or the leader whoever it is; return its name."""
@@ -215,6 +276,11 @@ class AdminCluster:
         )
 
 
+def node_labels(options: LabOptions) -> dict[str, str]:
+    """The labels of every node; `{node}` stands for its name."""
+    return {**NODE_LABELS, "kubernetes.io/hostname": fixture.facts_of(options).hostname}
+
+
 def etcd_pki(options: LabOptions, directory: Path) -> EtcdPki | HostedPki:
     """The certificates of the etcd that the options ask for."""
     if options.shape:
@@ -224,9 +290,14 @@ def etcd_pki(options: LabOptions, directory: Path) -> EtcdPki | HostedPki:
 
 def control_plane(options: LabOptions, directory: Path, pki: AdminPki) -> ControlPlane:
     """The control plane that the options ask for, at a fixed port: the network namespace is the lab's alone."""
-    if options.kubernetes == "real":
+    if "real" in (options.kubernetes, options.nodes):
         return RealControlPlane(
-            directory, pki, assets=options.assets, port=API_PORT, audit_log=options.audit_log
+            directory,
+            pki,
+            assets=options.assets,
+            port=API_PORT,
+            audit_log=options.audit_log,
+            address_for_kubelets=GATEWAY if options.nodes == "real" else None,
         )
     from lab.control_plane.simulated import SimulatedControlPlane  # noqa: PLC0415
 

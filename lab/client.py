@@ -11,8 +11,10 @@ import aiohttp
 
 from lab.layout import Layout
 from lab.models import Evidence, Fault, LabReport, LabStatus, Member, TrafficReport
+from lab.real_nodes.models import Image, Reset
 
 TIMEOUT = aiohttp.ClientTimeout(total=120)
+RESET_TIMEOUT = aiohttp.ClientTimeout(total=300)
 
 
 class LabError(Exception):
@@ -35,6 +37,8 @@ class LabClient:
     - `await signal_member("kube-etcd-1", "kill" | "term" | "stop" | "cont")`
     - `await control_plane("kill" | "pause" | "resume" | "start")`: the API server
     - `await evidence()`: what a judge of one's own needs
+
+    With real nodes also `reset`, `publish_image`, `withdraw_image`, `set_image` and `run_on_node`.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -126,9 +130,48 @@ class LabClient:
         """Signal a member's process: kill, term, stop or cont."""
         await self._call("POST", f"members/{replica}/signal", {"signal": name})
 
-    async def _call(self, method: str, path: str, body: dict[str, Any] | None = None) -> dict[str, Any]:
+    async def call_etcd(self, replica: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
+        """Send one request to a member's JSON gateway, `maintenance/alarm` for example, and return the answer."""
+        return await self._call("POST", f"members/{replica}/etcd/{path}", body)
+
+    async def destroy_other(
+        self, namespace: str, pod: str, *, container: str, directory: str, fault: Fault
+    ) -> None:
+        """Break a running member of any etcd; `directory` is its data directory as the container sees it."""
+        body = {"container": container, "directory": directory, "fault": fault}
+        await self._call("POST", f"pods/{namespace}/{pod}/fault", body)
+
+    async def reset(self, wanted: Reset | None = None) -> None:
+        """Delete every workload, restore the nodes, and return when a new user cluster is healthy."""
+        await self._call("POST", "reset", (wanted or Reset()).model_dump(mode="json"), RESET_TIMEOUT)
+
+    async def publish_image(self, image: Image) -> None:
+        """Build an image from files of this machine, and let the nodes pull it under its name."""
+        await self._call("POST", "images/publish", image.model_dump(mode="json"))
+
+    async def withdraw_image(self, name: str) -> None:
+        """Take an image out of the registry; the nodes keep their copies."""
+        await self._call("POST", "images/withdraw", {"name": name})
+
+    async def set_image(self, node: str, name: str, *, present: bool) -> None:
+        """Pull a published image to a node, or remove the node's copy."""
+        await self._call("POST", f"nodes/{node}/image", {"name": name, "present": present})
+
+    async def run_on_node(self, node: str, *argv: str) -> str:
+        """Run a command on a node as root, and return its output; local volumes are below /mnt/disks."""
+        return str((await self._call("POST", f"nodes/{node}/command", {"argv": argv}))["output"])
+
+    async def _call(
+        self,
+        method: str,
+        path: str,
+        body: dict[str, Any] | None = None,
+        timeout: aiohttp.ClientTimeout = TIMEOUT,
+    ) -> dict[str, Any]:
         try:
-            async with self._connected().request(method, f"http://lab/{path}", json=body) as response:
+            async with self._connected().request(
+                method, f"http://lab/{path}", json=body, timeout=timeout
+            ) as response:
                 answer: dict[str, Any] = await response.json(content_type=None)
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise LabError(f"no lab answers in {self.layout.directory}: {error}") from error
@@ -142,5 +185,5 @@ class LabClient:
             self._folder = os.open(self.layout.directory, os.O_PATH | os.O_DIRECTORY)
             path = f"/proc/self/fd/{self._folder}/{self.layout.control_socket.name}"
             connector = aiohttp.UnixConnector(path=path)
-            self._session = aiohttp.ClientSession(connector=connector, timeout=TIMEOUT)
+            self._session = aiohttp.ClientSession(connector=connector)
         return self._session

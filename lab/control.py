@@ -1,12 +1,14 @@
 """The lab's control socket: what may be done to a running lab, as a small HTTP API over a Unix socket.
 
 GET /status, /report, /evidence, /members; POST /faults, /traffic/start, /traffic/stop, /nodes/NAME/agent,
-/pods/NAMESPACE/NAME/link, /partition, /members/NAME/signal, /components/NAME. Every body and answer is JSON; an error
-is `{"error": "one sentence"}`.
+/pods/NAMESPACE/NAME/link, /pods/NAMESPACE/NAME/fault, /partition, /members/NAME/signal, /members/NAME/etcd/PATH,
+/components/NAME. With real nodes also POST /reset, /images/publish, /images/withdraw, /nodes/NAME/image,
+/nodes/NAME/command. Every body and answer is JSON; an error is `{"error": "one sentence"}`.
 """
 
 from __future__ import annotations
 
+import asyncio
 import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -15,11 +17,16 @@ from typing import Literal
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
+from lab import observe
 from lab.admin_cluster import AdminCluster
 from lab.fixture.names import NAMESPACE
+from lab.kube_client import ApiError
 from lab.models import Fault
 from lab.nodes.cluster import UnknownPod
+from lab.nodes.commands import CommandFailed
+from lab.real_nodes.models import Image, Reset
 
+RESET_WITHIN = 240.0
 SIGNALS = {"kill": signal.SIGKILL, "stop": signal.SIGSTOP, "cont": signal.SIGCONT, "term": signal.SIGTERM}
 
 
@@ -28,6 +35,27 @@ class FaultRequest(BaseModel):
 
     replica: str
     fault: Fault
+
+
+class PodFaultRequest(BaseModel):
+    """The container of a member of any etcd, its data directory there, and how to break the member."""
+
+    container: str
+    directory: str
+    fault: Fault
+
+
+class ImageRequest(BaseModel):
+    """An image, and whether a node should have a copy."""
+
+    name: str
+    present: bool = False
+
+
+class CommandRequest(BaseModel):
+    """A command to run on a node."""
+
+    argv: list[str]
 
 
 class TrafficRequest(BaseModel):
@@ -80,7 +108,7 @@ async def errors_as_sentences(request: web.Request, handler: Handler) -> web.Str
         return await handler(request)
     except (LookupError, UnknownPod) as error:
         return web.json_response({"error": str(error)}, status=404)
-    except (ValidationError, ValueError) as error:
+    except (ValidationError, ValueError, CommandFailed, ApiError, OSError, *observe.NO_ANSWER) as error:
         return web.json_response({"error": str(error)}, status=400)
 
 
@@ -107,7 +135,14 @@ class ControlApi:
                 web.post("/pods/{namespace}/{name}/link", self._link),
                 web.post("/partition", self._partition),
                 web.post("/members/{name}/signal", self._signal),
+                web.post("/members/{name}/etcd/{path:.+}", self._call_etcd),
                 web.post("/components/{name}", self._component),
+                web.post("/pods/{namespace}/{name}/fault", self._pod_fault),
+                web.post("/reset", self._reset),
+                web.post("/images/publish", self._publish_image),
+                web.post("/images/withdraw", self._withdraw_image),
+                web.post("/nodes/{name}/image", self._node_image),
+                web.post("/nodes/{name}/command", self._command),
             ]
         )
         self._runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
@@ -158,8 +193,7 @@ class ControlApi:
     async def _link(self, request: web.Request) -> web.Response:
         wanted = LinkRequest.model_validate_json(await request.text())
         names = request.match_info
-        runtime, record = self._cluster.nodes.find(names["namespace"], names["name"])
-        await runtime.set_link(record, up=wanted.up)
+        await self._cluster.faults.set_link(names["namespace"], names["name"], up=wanted.up)
         return web.json_response({})
 
     async def _partition(self, request: web.Request) -> web.Response:
@@ -188,6 +222,54 @@ class ControlApi:
         for process in self._cluster.faults.processes(request.match_info["name"]):
             process.signal(SIGNALS[wanted.signal])
         return web.json_response({})
+
+    async def _call_etcd(self, request: web.Request) -> web.Response:
+        member, path = request.match_info["name"], request.match_info["path"]
+        return web.json_response(
+            await self._cluster.gateway.call(member, path, await request.json(), timeout=30)
+        )
+
+    async def _pod_fault(self, request: web.Request) -> web.Response:
+        wanted = PodFaultRequest.model_validate_json(await request.text())
+        namespace, pod = request.match_info["namespace"], request.match_info["name"]
+        await self._cluster.faults.destroy_other(
+            namespace, pod, wanted.container, wanted.directory, wanted.fault
+        )
+        return web.json_response({})
+
+    async def _reset(self, request: web.Request) -> web.Response:
+        wanted = Reset.model_validate_json(await request.text())
+        try:
+            async with asyncio.timeout(RESET_WITHIN):
+                await self._cluster.reset(wanted)
+        except TimeoutError:
+            waiting = ", ".join(pod.name for pod in await observe.pods(self._cluster.client) if not pod.ready)
+            raise ValueError(
+                f"the new user cluster was not healthy within {RESET_WITHIN:.0f} s; pods not Ready: {waiting or 'none'}"
+            ) from None
+        return web.json_response({})
+
+    async def _publish_image(self, request: web.Request) -> web.Response:
+        await self._cluster.real_nodes.registry.publish(Image.model_validate_json(await request.text()))
+        return web.json_response({})
+
+    async def _withdraw_image(self, request: web.Request) -> web.Response:
+        self._cluster.real_nodes.registry.withdraw(
+            ImageRequest.model_validate_json(await request.text()).name
+        )
+        return web.json_response({})
+
+    async def _node_image(self, request: web.Request) -> web.Response:
+        wanted = ImageRequest.model_validate_json(await request.text())
+        await self._cluster.real_nodes.set_image(
+            request.match_info["name"], wanted.name, present=wanted.present
+        )
+        return web.json_response({})
+
+    async def _command(self, request: web.Request) -> web.Response:
+        wanted = CommandRequest.model_validate_json(await request.text())
+        node = self._cluster.real_nodes.agent(request.match_info["name"])
+        return web.json_response({"output": await node.run(*wanted.argv)})
 
 
 def _answer(model: BaseModel) -> web.Response:

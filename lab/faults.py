@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shutil
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from lab.fixture.names import NAMESPACE, disk_of, node_of
@@ -18,6 +18,8 @@ from lab.models import Fault
 from lab.nodes.cluster import Nodes
 from lab.nodes.launcher import Process
 from lab.observe import until
+from lab.real_nodes.cluster import RealNodes
+from lab.real_nodes.containers import Container
 
 STOPPED = "Tt"
 
@@ -58,7 +60,7 @@ DAMAGE: dict[Fault, Callable[[Path], None]] = {
 class Faults:
     """Breaks members; it knows the nodes' disks and processes, and asks the API only whether it shows."""
 
-    def __init__(self, nodes: Nodes, disks: Path, client: KubeClient, shape: Facts) -> None:
+    def __init__(self, nodes: Nodes | RealNodes, disks: Path, client: KubeClient, shape: Facts) -> None:
         self._nodes = nodes
         self._shape = shape
         self._disks = disks
@@ -66,23 +68,38 @@ class Faults:
 
     async def destroy(self, replica: str, fault: Fault) -> None:
         """Break one member for good."""
-        processes = self.processes(replica)
-        for process in processes:
-            process.signal(signal.SIGSTOP)
-            await _stopped(process)
-        if fault == "hang":
-            return
-        DAMAGE[fault](self.data_directory(replica))
-        for process in processes:
-            process.signal(signal.SIGKILL)
-            await process.wait()
-        await self._shows(replica)
+        await _damage(self.processes(replica), self.data_directory(replica), fault)
+        if fault != "hang":
+            await self._shows(NAMESPACE, replica, self._shape.container)
 
-    def processes(self, replica: str) -> list[Process]:
+    async def destroy_other(
+        self, namespace: str, pod: str, container: str, directory: str, fault: Fault
+    ) -> None:
+        """Break a running member of any etcd; `directory` is its data directory as the container sees it."""
+        processes = self._processes(namespace, pod, container)
+        if not processes:
+            raise LookupError(f"the container {container} of {namespace}/{pod} is not running")
+        await _damage(processes, Path(f"/proc/{processes[0].pid}/root{directory}"), fault)
+        if fault != "hang":
+            await self._shows(namespace, pod, container)
+
+    def processes(self, replica: str) -> Sequence[Process | Container]:
         """The member's process, if it runs."""
-        _, record = self._nodes.find(NAMESPACE, replica)
-        process = record.containers[self._shape.container].process
+        return self._processes(NAMESPACE, replica, self._shape.container)
+
+    def _processes(self, namespace: str, pod: str, container: str) -> Sequence[Process | Container]:
+        if isinstance(self._nodes, RealNodes):
+            return self._nodes.processes(namespace, pod, container)
+        process = self._nodes.find(namespace, pod)[1].containers[container].process
         return [process] if process is not None and process.running else []
+
+    async def set_link(self, namespace: str, pod: str, *, up: bool) -> None:
+        """Cut a pod off the network, or connect it again."""
+        if isinstance(self._nodes, RealNodes):
+            await self._nodes.set_link(namespace, pod, up=up)
+        else:
+            runtime, record = self._nodes.find(namespace, pod)
+            await runtime.set_link(record, up=up)
 
     def data_directory(self, replica: str) -> Path:
         """The member's disk on its node."""
@@ -91,18 +108,30 @@ class Faults:
             disk = self._disks / "network-disks" / replica
         return disk / self._shape.data(replica)
 
-    async def _shows(self, replica: str) -> None:
+    async def _shows(self, namespace: str, name: str, container: str) -> None:
         """Until the API shows that the pod is not Ready."""
 
         async def not_ready() -> bool:
-            pod = await self._client.get("pods", replica, NAMESPACE)
+            pod = await self._client.get("pods", name, namespace)
             statuses = pod["status"].get("containerStatuses", [])
-            return not any(item["ready"] for item in statuses if item["name"] == self._shape.container)
+            return not any(item["ready"] for item in statuses if item["name"] == container)
 
         await until(not_ready)
 
 
-async def _stopped(process: Process) -> None:
+async def _damage(processes: Sequence[Process | Container], directory: Path, fault: Fault) -> None:
+    for process in processes:
+        process.signal(signal.SIGSTOP)
+        await _stopped(process)
+    if fault == "hang":
+        return
+    DAMAGE[fault](directory)
+    for process in processes:
+        process.signal(signal.SIGKILL)
+        await process.wait()
+
+
+async def _stopped(process: Process | Container) -> None:
     async def stopped() -> bool:
         return not process.running or _state(process.pid) in STOPPED
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Literal, Self
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 UNITS = {"": 1, "B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9, "KIB": 2**10, "MIB": 2**20, "GIB": 2**30}
 
@@ -30,6 +30,10 @@ class LabOptions(BaseModel):
     kubernetes: Literal["simulated", "real"] = "simulated"
     assets: Path | None = Field(
         None, description="folder of the control plane's binaries; none: KUBEBUILDER_ASSETS"
+    )
+    nodes: Literal["simulated", "real"] = Field(
+        "simulated",
+        description="real: kubelet, kube-proxy and containerd, always with the real control plane",
     )
     pod_management: Literal["OrderedReady", "Parallel"] = "OrderedReady"
     members: Literal[3, 5, 7] = 3
@@ -59,3 +63,14 @@ class LabOptions(BaseModel):
         0, ge=0, description="nodes without a member, each with a disk that no claim has"
     )
     audit_log: Path | None = Field(None, description="file for a line about each request to the API server")
+
+    @model_validator(mode="after")
+    def _possible_on_the_nodes(self) -> Self:
+        simulated_only = {
+            "the shape network-disks": "network-disks" in self.shapes,
+            "disk_size": self.disk_size,
+            "ephemeral_storage": self.ephemeral_storage,
+        }
+        if self.nodes == "real" and (asked := [name for name, given in simulated_only.items() if given]):
+            raise ValueError(f"only simulated nodes have {' and '.join(asked)}")
+        return self

@@ -88,10 +88,13 @@ class Authority:
 class AdminPki:
     """The admin cluster's certificates: one authority for servers and clients, as small clusters have it."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, api_addresses: tuple[str, ...] = ()) -> None:
+        """`api_addresses` are those at which the API server is reached beside the loopback."""
         self.authority = Authority(directory, "admin-cluster-ca")
         self.ca = self.authority.certificate
-        self.api_server = self.authority.issue("apiserver", *LOOPBACK, "kubernetes", "kubernetes.default.svc")
+        self.api_server = self.authority.issue(
+            "apiserver", *LOOPBACK, *api_addresses, "kubernetes", "kubernetes.default.svc"
+        )
         self.admin = self.client("admin", group="system:masters")
         self.controller_manager = self.client("controller-manager", group="system:masters")
         self.scheduler = self.client("scheduler", user="system:kube-scheduler")

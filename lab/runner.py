@@ -22,6 +22,8 @@ from lab.binaries import system_program
 from lab.client import LabClient, LabError
 from lab.layout import Layout
 from lab.options import LabOptions
+from lab.real_nodes import cgroups
+from lab.real_nodes.requirements import what_is_missing
 
 ISOLATION = ("--pid", "--fork", "--kill-child", "--mount", "--net", "--mount-proc")
 MAP_ROOT = ("--user", "--map-root-user")
@@ -79,7 +81,11 @@ async def running_lab(
     options: LabOptions, directory: Path | None = None, *, progress: Progress = _silent
 ) -> AsyncIterator[LabClient]:
     """Run a lab while the block runs; without a directory it is a temporary one, and nothing is left of it."""
+    if options.nodes == "real" and (missing := what_is_missing()):
+        raise LabError(missing)
     command = await isolation()
+    if options.nodes == "real" and MAP_ROOT[0] in command:
+        raise LabError("real nodes need CAP_SYS_ADMIN, which root lacks here; a container must be privileged")
     with _directory(directory) as place, _claimed(place) as claim:
         layout = Layout(place.resolve())
         layout.remove()  # what a lab that was killed together with its runner could not remove
@@ -90,6 +96,8 @@ async def running_lab(
                 yield client
         finally:
             await lab.stop()
+            if options.nodes == "real":
+                cgroups.remove_abandoned()  # a lab that was killed could not remove its own
 
 
 def _importable_environment() -> dict[str, str]:

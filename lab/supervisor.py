@@ -34,7 +34,8 @@ from lab.options import LabOptions
 from lab.relay import Relay
 
 EXPECTED = (MissingBinary, ControlPlaneFailed, CommandFailed, OSError, TimeoutError)
-START_WITHIN = 180.0
+START_WITHIN = {"simulated": 180.0, "real": 360.0}
+"""Seconds, by the kind of nodes."""
 
 
 @dataclass(frozen=True)
@@ -103,7 +104,7 @@ class Supervisor:
         write_kubeconfig(self._layout.kubeconfig, server=server, ca=cluster.pki.ca, client=cluster.pki.admin)
         relay, control = Relay(listener, API_PORT), ControlApi(cluster)
         try:
-            async with asyncio.timeout(START_WITHIN):
+            async with asyncio.timeout(START_WITHIN[self._handed.options.nodes]):
                 await relay.start()
                 await cluster.start()
             await control.start(self._layout.control_socket)
@@ -135,7 +136,10 @@ def main() -> int:
     handed = Handed.from_arguments(sys.argv[1:])
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     layout = Layout(handed.directory)
-    become_subreaper()
+    if (
+        handed.options.nodes == "simulated"
+    ):  # containerd's shims are left to the first process, which reaps them
+        become_subreaper()
     layout.data.mkdir()
     if handed.options.on_disk:
         mount(str(layout.data), str(layout.data), None, MS_BIND)

@@ -1,13 +1,14 @@
 """The real kube-apiserver, kube-controller-manager and kube-scheduler on a single etcd of their own.
 
-There is no kubelet: the lab's node agents play it. Only the controllers that matter to the operation run.
-etcd speaks over Unix sockets in the control plane's directory, so that nobody else reaches it and no port can
-be taken.
+With the lab's own node agents, only the controllers that matter to the operation run; with real kubelets, every
+default controller and admission plugin does. etcd speaks over Unix sockets in the control plane's directory, so that
+nobody else reaches it and no port can be taken.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from ipaddress import IPv4Network
 from pathlib import Path
 
 from lab.binaries import control_plane_etcd, control_plane_folder
@@ -21,6 +22,7 @@ CONTROLLERS = (
     "garbage-collector-controller,namespace-controller,persistentvolume-binder-controller,"
     "persistentvolumeclaim-protection-controller,persistentvolume-protection-controller"
 )
+SERVICE_NETWORK = IPv4Network("10.96.0.0/16")
 READY_WITHIN = 60.0
 ETCD_CLIENT_SOCKET = (
     "unix://etcd.sock:0"  # etcd 3.5.1 accepts this form only; relative to the working directory
@@ -44,7 +46,9 @@ class RealControlPlane:
         port: int | None = None,
         audit_log: Path | None = None,
         controller_options: tuple[str, ...] = (),
+        address_for_kubelets: str | None = None,
     ) -> None:
+        """With `address_for_kubelets` the API server listens on every address: for a lab's network namespace only."""
         directory.mkdir(parents=True, exist_ok=True)
         self.directory = directory
         self.kubeconfig = directory / "admin.kubeconfig"
@@ -57,6 +61,7 @@ class RealControlPlane:
         self._etcd = etcd or control_plane_etcd(assets)
         self._audit_log = audit_log
         self._controller_options = controller_options
+        self._address_for_kubelets = address_for_kubelets
 
     async def start(self) -> None:
         """Start etcd, then the API server; when it is ready, its controllers and the scheduler."""
@@ -120,12 +125,26 @@ class RealControlPlane:
             "service-account-signing-key-file": pki.service_account.key,
             "service-account-key-file": pki.service_account.certificate,
             "authorization-mode": "RBAC",
-            "service-cluster-ip-range": "10.96.0.0/16",
-            "disable-admission-plugins": "ServiceAccount",  # no controller makes accounts
-            # An exec reaches the node agent as a WebSocket, not as SPDY.
-            "feature-gates": "TranslateStreamCloseWebsocketRequests=false",
+            "service-cluster-ip-range": SERVICE_NETWORK,
         }
-        return flags | self._audit_flags()
+        return flags | self._node_flags() | self._audit_flags()
+
+    def _node_flags(self) -> dict[str, object]:
+        if self._address_for_kubelets is None:
+            return {
+                "disable-admission-plugins": "ServiceAccount",  # no controller makes accounts
+                # An exec reaches the node agent as a WebSocket, not as SPDY.
+                "feature-gates": "TranslateStreamCloseWebsocketRequests=false",
+            }
+        return {
+            "bind-address": "0.0.0.0",  # noqa: S104 - the loopback and the bridge of the lab's own namespace
+            "advertise-address": self._address_for_kubelets,
+            "authorization-mode": "Node,RBAC",
+            "enable-admission-plugins": "NodeRestriction",
+            "allow-privileged": "true",
+            "kubelet-certificate-authority": self._pki.ca,
+            "kubelet-preferred-address-types": "InternalIP",
+        }
 
     def _audit_flags(self) -> dict[str, object]:
         """Log every request to a file, if asked, changes with their bodies: what the operation really sent."""
@@ -149,7 +168,8 @@ class RealControlPlane:
             "authorization-kubeconfig": as_manager,
             "service-account-private-key-file": pki.service_account.key,
             "root-ca-file": pki.ca,
-            "controllers": CONTROLLERS,
+            "controllers": "*" if self._address_for_kubelets else CONTROLLERS,
+            "flex-volume-plugin-dir": self.directory / "volume-plugins",  # or it creates one below /usr
             "pvclaimbinder-sync-period": "1s",  # a volume that comes after its claim waits for it, 15 s by default
         }
         return {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
@@ -32,13 +32,20 @@ def up(
     database_size: options.DatabaseSize = "0",
     pod_management: options.PodManagement = "OrderedReady",
     shape: options.Shape = None,
+    nodes: Annotated[
+        Literal["simulated", "real"],
+        typer.Option(help="real runs the kubelet, kube-proxy and containerd, and needs root."),
+    ] = "simulated",
+    spare_nodes: Annotated[
+        int, typer.Option(min=0, max=4, metavar="NUMBER", help="Further nodes, each with an unused volume.")
+    ] = 0,
 ) -> None:
     """Run a lab until Ctrl-C, which stops everything."""
     lab_extra.load()
     from replace_etcd.cli.commands.lab import run_lab  # noqa: PLC0415 - loaded when it runs
 
     choice = options.LabChoice(etcd, kubernetes, database_size, pod_management, shape)
-    running.run(run_lab(directory, choice), on_interrupt="stopping the lab")
+    running.run(run_lab(directory, choice, nodes, spare_nodes), on_interrupt="stopping the lab")
 
 
 @app.command("break")

@@ -55,10 +55,12 @@ async def lab_errors() -> AsyncIterator[None]:
         raise CliError(str(error)) from None
 
 
-async def run_lab(directory: Path, choice: LabChoice) -> int:
+async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", spare_nodes: int = 0) -> int:
     """Run a lab until Ctrl-C, or until it fails."""
     narrator = Narrator(Console(highlight=False))
-    options = lab_options(choice).model_copy(update=ROOM_ELSEWHERE)
+    options = lab_options(choice).model_copy(
+        update={**ROOM_ELSEWHERE, "nodes": nodes, "spare_nodes": spare_nodes}
+    )
     async with lab_errors(), running_lab(options, directory, progress=narrator.say) as lab:
         status = await lab.status()
         narrator.say(f"the lab is ready: etcd {status.etcd}, Kubernetes {status.kubernetes}")

@@ -1,0 +1,169 @@
+"""All real nodes of a lab, with what they share: the network, the cluster DNS and the image registry."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+
+from lab.binaries import node_folder
+from lab.kube_client import Json, KubeClient
+from lab.nodes.cluster import UnknownPod
+from lab.nodes.dns import DnsServer
+from lab.nodes.tasks import cancelled
+from lab.observe import is_ready, until
+from lab.pki import AdminPki
+from lab.real_nodes import cleanup, images, network
+from lab.real_nodes.cgroups import LabCgroups
+from lab.real_nodes.configuration import REGISTRY_HOSTS
+from lab.real_nodes.containers import Container
+from lab.real_nodes.models import Image
+from lab.real_nodes.names import ClusterNames, Objects
+from lab.real_nodes.node import RealNode
+from lab.real_nodes.registry import Registry, full_name
+
+ENDPOINT_SLICES = "discovery.k8s.io/v1/endpointslices"
+IMAGES = ("ctr", "--namespace=k8s.io", "images")
+
+
+class RealNodes:
+    """The counterpart of `lab.nodes.cluster.Nodes` with real kubelets."""
+
+    def __init__(self, names: Iterable[str], labels: dict[str, str], data: Path, api_port: int) -> None:
+        self.agents: dict[str, RealNode] = {}
+        self.registry = Registry(data / "registry")
+        self._names = tuple(names)
+        self._labels = labels
+        self._data = data
+        self._server = f"https://{network.GATEWAY}:{api_port}"
+        self._cgroups = LabCgroups()
+        self._seen: dict[str, Objects] = {"pods": {}, "services": {}, ENDPOINT_SLICES: {}}
+        resolver = ClusterNames(self._seen["services"], self._seen[ENDPOINT_SLICES])
+        self._dns = DnsServer(resolver.addresses, resolver.names)
+        self._following: list[asyncio.Task[None]] = []
+
+    async def prepare(self) -> None:
+        """Set up the network, the DNS and the registry, for which no API is needed."""
+        await network.create_bridge(len(self._names))
+        await self._dns.start(network.GATEWAY)
+        await self.registry.start()
+
+    async def start(self, client: KubeClient, pki: AdminPki) -> None:
+        """Boot every node; all are Ready when this returns."""
+        self._cgroups.create()
+        for number, name in enumerate(self._names, start=1):
+            disk, cgroups = self._data / "nodes" / name, self._cgroups.add_node(name)
+            node = self.agents[name] = RealNode(number, len(self._names), disk, cgroups)
+            node.install(pki, self._server, node_folder(), self.registry.hosts)
+        self._following = [
+            asyncio.create_task(client.follow(resource, "", partial(_remember, objects)))
+            for resource, objects in self._seen.items()
+        ]
+        await asyncio.gather(*(self._restore(client, node) for node in self.agents.values()))
+
+    async def stop(self) -> None:
+        """Turn every node off, and remove the cgroups."""
+        await cancelled(*self._following)
+        await asyncio.gather(*(node.lose_power() for node in self.agents.values()))
+        self._cgroups.remove()
+        await self.registry.stop()
+        self._dns.close()
+
+    async def clear(self, client: KubeClient, labels: dict[str, str]) -> None:
+        """Remove every workload with its volumes; each node is then Ready, with these labels and no taints."""
+        self._labels = labels
+        await cleanup.delete_workloads(client)
+        await until(self._kill_workloads)
+        for node in self.agents.values():
+            node.erase_volumes()
+        await asyncio.gather(*(self._restore(client, node) for node in self.agents.values()))
+
+    async def publish_only(self, names: Iterable[str], etcd: Path, others: Iterable[Image]) -> None:
+        """Publish the fixture's images with this etcd, and the others; no node keeps any further image."""
+        wanted = [
+            images.like_the_original(name, etcd) for name in {*names, images.UTILITY, images.PUBLIC_UTILITY}
+        ]
+        await self.registry.publish_only([images.pause(), *wanted, *others])
+        await asyncio.gather(*map(self._remove_outdated_images, self.agents.values()))
+
+    def agent(self, node: str) -> RealNode:
+        """A node by its name."""
+        if node not in self.agents:
+            raise LookupError(f"there is no node {node}; there are {', '.join(self.agents)}")
+        return self.agents[node]
+
+    def address(self, namespace: str, pod: str) -> str:
+        """A pod's address; empty while it has none."""
+        if (namespace, pod) not in self._seen["pods"]:
+            raise UnknownPod(f"no node runs a pod {namespace}/{pod}")
+        return str(self._seen["pods"][namespace, pod]["status"].get("podIP", ""))
+
+    def processes(self, namespace: str, pod: str, container: str) -> list[Container]:
+        """The first process of a container, if it runs."""
+        running = (each for node in self.agents.values() for each in node.containers())
+        return [
+            each for each in running if (each.namespace, each.pod, each.name) == (namespace, pod, container)
+        ]
+
+    async def set_link(self, namespace: str, pod: str, *, up: bool) -> None:
+        """Cut a pod off from everybody, its node included, or connect it again."""
+        await network.set_isolated(self._sandbox(namespace, pod), isolated=not up)
+
+    async def partition(self, namespace: str, one: str, other: str, *, cut: bool) -> None:
+        """Let two pods not reach each other, though everybody else reaches both; or take that back."""
+        for pod, peer in ((one, other), (other, one)):
+            line = f"route replace blackhole {self.address(namespace, peer)}"
+            await network.ip([line if cut else "route flush type blackhole"], self._sandbox(namespace, pod))
+
+    async def set_image(self, node: str, name: str, *, present: bool) -> None:
+        """Pull an image to a node, or remove the node's copy."""
+        words = ("pull", f"--hosts-dir={REGISTRY_HOSTS}") if present else ("remove",)
+        await self.agent(node).run(*IMAGES, *words, full_name(name))
+
+    def _sandbox(self, namespace: str, pod: str) -> int:
+        for sandbox in self.processes(namespace, pod, ""):
+            return sandbox.pid
+        raise UnknownPod(f"no node runs a pod {namespace}/{pod}")
+
+    async def _kill_workloads(self) -> bool:
+        """Kill the containers of deleted namespaces, which need no grace period; return whether none was left."""
+        running = (each for node in self.agents.values() for each in node.containers())
+        left = [each for each in running if each.name and each.namespace not in cleanup.KEPT_NAMESPACES]
+        for container in left:
+            container.signal(signal.SIGKILL)
+        return not left
+
+    async def _restore(self, client: KubeClient, node: RealNode) -> None:
+        if await client.find("nodes", node.name) is None:
+            await node.stop()  # a kubelet registers its node only when it starts
+        await node.start()
+
+        async def ready() -> bool:
+            node.check()
+            return is_ready(await client.find("nodes", node.name) or {})
+
+        await until(ready)
+        found = (await client.get("nodes", node.name))["metadata"]
+        metadata: Json = {
+            part: {key: None for key in found.get(part, {}) if "kubernetes.io/" not in key}
+            for part in ("labels", "annotations")
+        }
+        metadata["labels"] |= {key: value.format(node=node.name) for key, value in self._labels.items()}
+        patch = {"metadata": metadata, "spec": {"taints": None, "unschedulable": None}}
+        await client.patch("nodes", node.name, patch)
+
+    async def _remove_outdated_images(self, node: RealNode) -> None:
+        rows = [line.split() for line in (await node.run(*IMAGES, "list")).splitlines()[1:]]
+        tagged = {name: digest for name, _, digest, *_ in rows if "sha256:" not in name}
+        if outdated := [name for name, digest in tagged.items() if self.registry.digests.get(name) != digest]:
+            await node.run(*IMAGES, "remove", *outdated)
+
+
+def _remember(objects: Objects, change: str, item: Json) -> None:
+    key = (item["metadata"]["namespace"], item["metadata"]["name"])
+    if change == "DELETED":
+        objects.pop(key, None)
+    else:
+        objects[key] = item

@@ -1,0 +1,52 @@
+"""The cluster DNS of real nodes, answered from Services and EndpointSlices as CoreDNS does, but without a cache."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from lab.kube_client import Json
+from lab.nodes.dns import address_of_reverse_name
+from lab.nodes.environment import CLUSTER_DOMAIN
+
+Objects = dict[tuple[str, str], Json]
+"""Objects of one kind by namespace and name."""
+
+
+class ClusterNames:
+    """Resolves names from objects that somebody else keeps up to date."""
+
+    def __init__(self, services: Objects, endpoint_slices: Objects) -> None:
+        self._services = services
+        self._endpoint_slices = endpoint_slices
+
+    def addresses(self, name: str, _asker: str) -> list[str] | None:
+        """The addresses of a Service, or of one pod behind a headless Service."""
+        return [address for known, address, _ in self._records() if known == name] or None
+
+    def names(self, reverse_name: str, _asker: str) -> list[str] | None:
+        """The names of an address; etcd checks a peer's wildcard certificate by them."""
+        wanted = address_of_reverse_name(reverse_name)
+        return [name for name, address, own in self._records() if own and address == wanted] or None
+
+    def _records(self) -> Iterator[tuple[str, str, bool]]:
+        """Every name with an address, and whether the name stands for this address alone."""
+        for (namespace, name), service in self._services.items():
+            domain = f"{name}.{namespace}.svc.{CLUSTER_DOMAIN}"
+            address = service["spec"].get("clusterIP")
+            if address == "None":
+                for hostname, each in self._endpoints(namespace, name):
+                    yield domain, each, False
+                    yield f"{hostname}.{domain}", each, True
+            elif address:
+                yield domain, address, True
+
+    def _endpoints(self, namespace: str, service: str) -> Iterator[tuple[str, str]]:
+        """The controller reports every endpoint as ready if the Service has `publishNotReadyAddresses`."""
+        for (where, _), part in self._endpoint_slices.items():
+            owner = part["metadata"].get("labels", {}).get("kubernetes.io/service-name")
+            if (where, owner) != (namespace, service):
+                continue
+            for endpoint in part.get("endpoints") or []:
+                if endpoint.get("conditions", {}).get("ready", True):
+                    address = endpoint["addresses"][0]
+                    yield endpoint.get("hostname") or address.replace(".", "-"), address

@@ -1,0 +1,174 @@
+"""One real node: its namespaces, its disk, and containerd, the kubelet and kube-proxy inside them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import sys
+from pathlib import Path
+
+from lab.binaries import DEFAULT_PATH, SBIN, system_program
+from lab.nodes import commands
+from lab.nodes.container_init import MNT_DETACH, MS_BIND, MS_REC, mount, unmount
+from lab.observe import until
+from lab.pki import AdminPki
+from lab.processes import Component
+from lab.real_nodes import configuration, network
+from lab.real_nodes.boot import CONFIGURATION, MS_SHARED, OWN_DIRECTORIES
+from lab.real_nodes.cgroups import NodeCgroups
+from lab.real_nodes.configuration import PROGRAMS, REGISTRY_HOSTS
+from lab.real_nodes.containers import Container, running_containers
+
+
+class RealNode:
+    """A machine that can lose its power, and whose kubelet can be stopped or frozen while its pods run on."""
+
+    def __init__(self, number: int, of: int, disk: Path, cgroups: NodeCgroups) -> None:
+        self.name = disk.name
+        self.disk = disk
+        self._number = number
+        self._nodes = of
+        self._cgroups = cgroups
+        self._first: asyncio.subprocess.Process | None = None
+        self._components: dict[str, Component] = {}
+
+    @property
+    def off(self) -> bool:
+        """Whether the machine is turned off."""
+        return self._first is None
+
+    @property
+    def running(self) -> bool:
+        """Whether the kubelet runs."""
+        return not self.off and self._components["kubelet"].running
+
+    def install(self, pki: AdminPki, server: str, programs: Path, registry_hosts: Path) -> None:
+        """Prepare the node's disk."""
+        configuration.write(self.path(CONFIGURATION), self.name, self._number, pki, server)
+        for directory in OWN_DIRECTORIES:
+            self.path(directory).mkdir(parents=True, exist_ok=True)
+        for source, target in ((programs, PROGRAMS), (registry_hosts, REGISTRY_HOSTS)):
+            self.path(target).mkdir()
+            mount(str(source), str(self.path(target)), None, MS_BIND)
+        # Shared with the node: the lab sees a file system that is mounted there, and it outlasts a loss of power.
+        volumes = str(self.path("/mnt"))
+        mount(volumes, volumes, None, MS_BIND | MS_REC)
+        mount("none", volumes, None, MS_SHARED)
+
+    def path(self, on_node: Path | str) -> Path:
+        """Where the lab finds a path of the node's own directories."""
+        return self.disk / str(on_node).lstrip("/")
+
+    async def start(self) -> None:
+        """Turn the node on, and start or thaw whatever does not run on it."""
+        if self.off:
+            await self._boot()
+        for component in self._components.values():
+            await component.start()
+            component.resume()
+            if component.name == "containerd":
+                await until(self._containerd_listens)
+
+    async def stop(self) -> None:
+        """Kill the kubelet; the containers run on."""
+        if not self.off:
+            await self._components["kubelet"].kill()
+
+    async def freeze(self) -> None:
+        """Let the kubelet hang."""
+        if not self.off:
+            self._components["kubelet"].pause()
+
+    async def lose_power(self) -> None:
+        """End every process of the node at once, without a word to anybody."""
+        first, self._first = self._first, None
+        await network.disconnect(self._number)
+        await self._cgroups.kill()
+        await asyncio.gather(*(component.wait() for component in self._components.values()))
+        if first is not None:
+            await first.wait()
+
+    async def run(self, *argv: str) -> str:
+        """Run a command on the node as root, and return its output."""
+        try:
+            return await commands.run(*self._entering(), *argv)
+        except commands.CommandFailed as error:
+            said = str(error).removeprefix(" ".join(self._entering()))
+            raise commands.CommandFailed(f"{self.name}:{said}") from None
+
+    def containers(self) -> list[Container]:
+        """The containers that run now, the pods' sandboxes included."""
+        return [] if self.off else running_containers(self.path("/run"))
+
+    def check(self) -> None:
+        """Raise an error with the end of its log if a program of the node has ended."""
+        for component in self._components.values():
+            if not component.running:
+                raise commands.CommandFailed(
+                    f"{component.name} of {self.name} has ended:\n{component.last_words()}"
+                )
+
+    def erase_volumes(self) -> None:
+        """Unmount and delete everything below /mnt."""
+        volumes = self.path("/mnt")
+        mounted = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
+        for mount_point in reversed(mounted):
+            if volumes in Path(mount_point).parents and os.path.ismount(mount_point):
+                unmount(mount_point, MNT_DETACH)
+        for entry in volumes.iterdir():
+            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+
+    async def _boot(self) -> None:
+        shutil.rmtree(self.path("/run"))
+        self.path("/run").mkdir()
+        words = map(str, (self.name, self.disk, *self._cgroups.roots))
+        first = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-m", "lab.real_nodes.boot", *words),
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+        )
+        assert first.stdout is not None  # noqa: S101 - a pipe was asked for
+        if not await first.stdout.readline():
+            _, errors = await first.communicate()
+            reason = errors.decode(errors="replace").strip().rpartition("\n")[2]
+            raise commands.CommandFailed(f"{self.name} did not boot: {reason}")
+        self._first = first
+        self._components = {
+            name: Component(name, [*self._entering(), *argv], directory=self.path("/var/log"))
+            for name, argv in self._commands().items()
+        }
+        await network.connect(self._number, self._nodes, first.pid)
+
+    def _commands(self) -> dict[str, list[str]]:
+        return {
+            "containerd": ["containerd", f"--config={CONFIGURATION}/containerd.toml"],
+            "kubelet": [
+                f"{PROGRAMS}/kubelet",
+                f"--config={CONFIGURATION}/kubelet.json",
+                f"--kubeconfig={CONFIGURATION}/kubelet.kubeconfig",
+                f"--node-ip={network.node_address(self._number)}",
+            ],
+            "kube-proxy": [f"{PROGRAMS}/kube-proxy", f"--config={CONFIGURATION}/kube-proxy.json"],
+        }
+
+    def _entering(self) -> list[str]:
+        """The words that run a command on the node, without the caller's variables: a proxy's, for example."""
+        if self._first is None:
+            raise LookupError(f"{self.name} is turned off")
+        namespaces = ("--mount", "--net", "--uts", "--cgroup", f"--target={self._first.pid}")
+        path = os.pathsep.join((os.environ.get("PATH", DEFAULT_PATH), *SBIN))
+        return [
+            *self._cgroups.joining(),
+            str(system_program("nsenter")),
+            *namespaces,
+            "env",
+            "-i",
+            f"PATH={path}",
+        ]
+
+    async def _containerd_listens(self) -> bool:
+        containerd = self._components["containerd"]
+        if not containerd.running:
+            self.check()
+        return self.path("/run/containerd/containerd.sock").exists()
