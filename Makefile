@@ -76,6 +76,12 @@ test-real: setup
 	REPLACE_ETCD_TEST_FULL=1 REPLACE_ETCD_TEST_KUBERNETES=real $(BIN)/python -m pytest --numprocesses=2 \
 	  tests/e2e tests/attacks -k "not simulated and not real" $(ARGS); fi
 
+# Every situation on real kubelets, in turn on one lab; as root. One of them: make test-nodes ARGS="-k volume-is-full"
+.PHONY: test-nodes
+test-nodes: setup
+	@$(BIN)/python -c 'import sys; from lab.real_nodes.requirements import what_is_missing; sys.exit(what_is_missing() or 0)'
+	REPLACE_ETCD_TEST_NODES=1 REPLACE_ETCD_TEST_CI=1 $(BIN)/python -m pytest --numprocesses=0 tests/nodes $(ARGS)
+
 # Random faults, many to a run: `make explore SEEDS=100`, or `make explore SEED=7` to replay one.
 SEEDS ?= 10
 explore: setup

@@ -18,6 +18,7 @@ import pytest
 
 from lab.binaries import MissingBinary, control_plane_folder, etcd_assets, system_program
 from lab.client import LabError
+from lab.real_nodes.requirements import what_is_missing
 from lab.runner import isolation
 
 
@@ -106,6 +107,10 @@ NEEDS = {
     ),
     "time": Need(
         lambda: "REPLACE_ETCD_TEST_FULL" in os.environ, "more time than make test has: make test-full"
+    ),
+    "real nodes": Need(lambda: not what_is_missing(), what_is_missing()),
+    "all situations": Need(
+        lambda: "REPLACE_ETCD_TEST_NODES" in os.environ, "every situation: make test-nodes"
     ),
     "root": Need(lambda: os.geteuid() == 0, "not root"),
 }

@@ -1,0 +1,1 @@
+"""Situations on real kubelets: `make test-nodes`."""

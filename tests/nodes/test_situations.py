@@ -1,0 +1,34 @@
+"""Plays every situation on one lab, and closes with a table of situation, verdict and the sentence said."""
+
+import pytest
+
+from tests.nodes import causes
+from tests.nodes.situation import broken_promises, play, produce
+
+pytestmark = [pytest.mark.needs("real nodes"), pytest.mark.asyncio(loop_scope="module")]
+
+SITUATIONS = [*causes.SITUATIONS]
+
+
+@pytest.fixture(scope="module")
+def table(tell):
+    rows = [("SITUATION", "VERDICT", "SENTENCE")]
+    yield rows
+    names, verdicts = (max(len(row[column]) for row in rows) for column in (0, 1))
+    for name, verdict, sentence in rows:
+        tell(f"{name:{names}}  {verdict:{verdicts}}  {sentence}")
+
+
+@pytest.mark.parametrize("situation", [each.parameter() for each in SITUATIONS])
+async def test_situation(stage, table, situation):
+    table.append((situation.name, "error", "the test ended before the verdict"))
+    await produce(stage, situation)
+    before = await stage.lab.evidence()
+    played = await play(stage, situation)
+    after_removal = " after the removal" if played.removed and played.verdict != "replaced" else ""
+    table[-1] = (situation.name, played.verdict + after_removal, played.sentence)
+    await stage.lab.stop_traffic()
+    assert broken_promises(situation, played, before, await stage.lab.evidence()) == []
+    assert situation.verdict in (None, played.verdict), played.reason or played.plan
+    assert [words for words in situation.says if words not in played.plan] == [], played.plan
+    assert [words for words in situation.never_says if words in played.plan] == [], played.plan
