@@ -12,7 +12,7 @@ from replace_etcd.cluster import Object, Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.flag_copy import keep_copy
-from replace_etcd.kubernetes.headless_service import name_all_pods, name_ready_pods, restore_by_kubectl
+from replace_etcd.kubernetes.headless_service import name_all_pods, name_ready_pods, way_to_restore
 from replace_etcd.kubernetes.patches import replaced, tested, touch, untouch
 from replace_etcd.kubernetes.stateful_set import (
     flag_back,
@@ -21,6 +21,7 @@ from replace_etcd.kubernetes.stateful_set import (
     pods_of,
     read_stateful_set,
     strategy_meanwhile,
+    way_to_roll_out,
     would_restart,
 )
 from replace_etcd.models.orders import Done, Left, Order
@@ -123,9 +124,7 @@ class StatefulSetActivities:
             others = await self._restarted_by(pins.update_strategy, stateful_set)
             left = []
             if others and pins.update_strategy != strategy_meanwhile(pins):
-                left = [
-                    f"updateStrategy stays OnDelete, because {', '.join(others)} differ from the template"
-                ]
+                left = [f"{on_delete_stays(others)}; {way_to_roll_out(pins)}"]
             else:
                 # No pod differs from the template, so that nothing depends on when the controller sees it.
                 await self._template.edit(attempt, pins, decide, found=stateful_set, waits=False)
@@ -158,7 +157,7 @@ class StatefulSetActivities:
         if flag_of(found, pins) != pins.flag.original:
             left.append(f"somebody else has changed the flag, and it stays {flag_of(found, pins)}")
         if set(serving) - {pins.replica}:  # the next compensation reports the replica itself
-            left.append(on_delete_stays(serving))
+            left += [on_delete_stays(serving), str(way_to_roll_out(pins))]
         return left
 
     async def _widen_service(self, attempt: Attempt, pins: Pins) -> None:
@@ -177,9 +176,8 @@ class StatefulSetActivities:
         except (ClusterError, Unreachable) as error:
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise
-            restore = restore_by_kubectl(pins)
             return [
-                f"Service {pins.service_to_widen} still names pods that are not Ready ({error}): {restore}"
+                f"Service {pins.service_to_widen} still names pods that are not Ready ({error}); {way_to_restore(pins)}"
             ]
         return []
 

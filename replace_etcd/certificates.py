@@ -9,6 +9,8 @@ from cryptography import x509
 
 from replace_etcd.models import Message
 
+RENEW = "renew them without restarting a member (etcd reads its certificate anew for each connection)"
+
 
 class Certificate(Message):
     """A certificate's subject and the time it expires."""
@@ -39,7 +41,7 @@ def expire_too_soon(found: list[Certificate], needed: timedelta, now: datetime) 
     if all(one.not_after - now >= needed for one in found):
         return ""
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
-    way_out = "renew them, or shorten limits.hold, then start again"
+    way_out = f"{RENEW}, or shorten limits.hold, then start again"
     return f"{listed}; certificates must be valid for {needed}: {way_out}"
 
 

@@ -1,4 +1,4 @@
-"""A plan for people: its checks, its steps, and what the drain does with each pod."""
+"""A plan for people: its diagnosis, its checks, its steps, and what the drain does with each pod."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, Check, DrainedPod, Plan, Verdict
 from replace_etcd.models.result import Progress
 
@@ -19,6 +21,7 @@ WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
 
 def print_plan(console: Console, plan: Plan) -> None:
     """All of it."""
+    print_diagnosis(console, plan.diagnosis)
     print_checks(console, plan.checks)
     _print_actions(console, plan.actions)
     _print_drain(console, plan.drained)
@@ -29,9 +32,30 @@ def print_plan_to_approve(console: Console, progress: Progress) -> None:
     if progress.waiting_for != "approval":
         return
     console.print()
+    print_diagnosis(console, progress.diagnosis)
     print_checks(console, [check for check in progress.verdicts if check.verdict is not Verdict.OK])
     _print_actions(console, progress.actions)
     _print_drain(console, [pod for pod in progress.drained if pod.evict])
+
+
+def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
+    """What is wrong and what cures it, then the last lines of each log that the diagnosis does not understand."""
+    if diagnosis is None:
+        return
+    _print_line(console, diagnosis.summary, "bold")
+    for member in diagnosis.failed:
+        if member.log:
+            _print_line(console, f"the last lines of the log of {member.pod}:")
+        for line in member.log:
+            _print_line(console, f"  | {line}", "dim")
+    console.print()
+
+
+def print_advice(console: Console, text: str) -> None:
+    """A text on one line; if it has commands, a line for each thought and each command."""
+    lines = lines_of(text)
+    for line in lines if any(map(is_command, lines)) else [text]:
+        _print_line(console, f"  {line}" if is_command(line) else line)
 
 
 def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
@@ -45,7 +69,7 @@ def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
 
 
 def print_checks(console: Console, checks: Sequence[Check]) -> None:
-    """A table on a terminal, else a line for each check; refusals last, next to the prompt."""
+    """A table on a terminal, else a line for each check; then the commands. Refusals come last, next to the prompt."""
     if not checks:
         return
     rows = sorted(checks, key=lambda check: WORST_LAST.index(check.verdict))
@@ -60,15 +84,38 @@ def print_checks(console: Console, checks: Sequence[Check]) -> None:
         width = max(len(check.name) for check in rows)
         for check in rows:
             line = f"{check.verdict.value:<7} {check.name:<{width}}  {_evidence(check)}"
-            console.print(line, markup=False, soft_wrap=True)
+            _print_line(console, line)
     console.print()
+    for check in rows:
+        if check.commands:
+            _print_way_out(console, check)
 
 
 def _evidence(check: Check) -> Text:
-    evidence = Text(check.evidence)
-    if check.way_out:
-        evidence.append(f" ({check.way_out})", style="bold" if check.verdict is Verdict.REFUSE else "dim")
+    evidence = Text(printable(check.evidence))
+    if check.way_out and not check.commands:
+        evidence.append(f" ({printable(check.way_out)})", style=_style(check))
     return evidence
+
+
+def _style(check: Check) -> str:
+    return "bold" if check.verdict is Verdict.REFUSE else "dim"
+
+
+def _print_way_out(console: Console, check: Check) -> None:
+    """Outside of the table, which would break a command into lines that cannot be pasted."""
+    way_out = way_out_of(check)
+    _print_line(console, f"{check.name}: {way_out.sentence}:", _style(check))
+    for command in way_out.commands:
+        _print_line(console, f"  {command}")
+    if way_out.afterwards:
+        _print_line(console, way_out.afterwards, _style(check))
+    console.print()
+
+
+def _print_line(console: Console, text: str, style: str = "") -> None:
+    """Print text as it is: not wrapped, and with no markup, emoji code or control character obeyed."""
+    console.print(Text(printable(text), style=style), soft_wrap=True)
 
 
 def _print_actions(console: Console, actions: Sequence[str]) -> None:

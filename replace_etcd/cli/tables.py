@@ -12,10 +12,11 @@ from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
 from replace_etcd.cli.json_output import TERMINATED
-from replace_etcd.cli.plan_view import print_plan, print_plan_to_approve
+from replace_etcd.cli.plan_view import print_advice, print_plan, print_plan_to_approve
 from replace_etcd.cli.views import attempt_note, question_lines, step_line
+from replace_etcd.models.advice_text import printable
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
-from replace_etcd.models.result import Outcome, Progress, Step
+from replace_etcd.models.result import Outcome, Progress, Step, one_line
 from replace_etcd.temporal.replacements import Attempt, Ending
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
 
@@ -94,7 +95,7 @@ def print_ending(console: Console, ending: Ending) -> None:
         console.print(f"[b green]{NOTHING_TO_REPLACE}[/]")
         return
     colour = "green" if ending.outcome in (Outcome.REPLACED, Outcome.PLANNED) else "red"
-    reason = f": {escape(ending.reason)}" if ending.reason else ""
+    reason = f": {escape(printable(one_line(ending.reason)))}" if ending.reason else ""
     console.print(f"[b {colour}]{ending.outcome.value}[/]{reason}", soft_wrap=True)
     if result is None:
         return
@@ -104,4 +105,4 @@ def print_ending(console: Console, ending: Ending) -> None:
             markup=False,
         )
     for left in result.left:
-        console.print(f"left on purpose: {left}", markup=False)
+        print_advice(console, f"left on purpose: {left}")

@@ -11,6 +11,7 @@ from replace_etcd.cluster import SERVICE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.patches import ChangePermit, added, guarded_patch, touch, untouch
 from replace_etcd.models.plan import Pins
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 ALL_PODS = "publishNotReadyAddresses"
@@ -64,6 +65,11 @@ def widen_by_kubectl(pins: Pins) -> str:
 def restore_by_kubectl(pins: Pins) -> str:
     """Return the command that restores the Service; it also succeeds if somebody has restored a part of it."""
     return _by_kubectl(pins, {"metadata": {"annotations": {OURS: None}}, "spec": {ALL_PODS: None}})
+
+
+def way_to_restore(pins: Pins) -> WayOut:
+    """Return the advice for a Service that the worker could not restore."""
+    return WayOut(sentence="restore the Service", commands=[restore_by_kubectl(pins)])
 
 
 def _by_kubectl(pins: Pins, merged: Object) -> str:

@@ -29,9 +29,18 @@ def delete_pod(namespace: str, pod: str) -> str:
     return kubectl(namespace, "delete", "pod", pod)
 
 
-def edit_config_map(namespace: str, name: str) -> str:
-    """Return the command with which a person edits a ConfigMap."""
-    return kubectl(namespace, "edit", "configmap", name)
+def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | None = None) -> list[str]:
+    """Return the commands that change a ConfigMap of etcd: by a patch, or without one in an editor.
+
+    Controllers such as Reloader answer a changed ConfigMap with a change of the pod template.
+    """
+    namespace, _ = _names(stateful_set)
+    edit = (
+        patch(namespace, "configmap", name, change)
+        if change
+        else kubectl(namespace, "edit", "configmap", name)
+    )
+    return [stop_rollouts(stateful_set), edit]
 
 
 def edit_pod_spec(stateful_set: Object, **fields: Any) -> str:

@@ -2,10 +2,12 @@
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.patches import replaced
 from replace_etcd.kubernetes.pod_template import flag_text_in, read_pointer, template_digest
 from replace_etcd.models.plan import Pins
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 ON_DELETE = {"type": "OnDelete"}
@@ -42,6 +44,16 @@ def strategy_meanwhile(pins: Pins) -> Object:
 def on_delete_stays(pods: list[str]) -> str:
     """Say that the update strategy is not restored."""
     return f"updateStrategy stays OnDelete, because a rollout would restart {', '.join(pods)}"
+
+
+def way_to_roll_out(pins: Pins) -> WayOut:
+    """Return how to restore the strategy. That restarts pods, so it is only for a cluster that is whole again."""
+    return WayOut(
+        sentence="once every member is healthy, and not before, continue the rollout",
+        commands=[
+            kubectl_commands.set_strategy(pins.user_cluster, stateful_set_name(pins), pins.update_strategy)
+        ],
+    )
 
 
 def flag_back(found: Object, pins: Pins) -> Patch:
@@ -89,10 +101,14 @@ def owned_pods(pods: list[Object], stateful_set: Object) -> list[Object]:
     return sorted(owned, key=lambda pod: str(pod["metadata"]["name"]))
 
 
+def revision_of(pod: Object) -> str | None:
+    """Return the name of the ControllerRevision from which the pod was created."""
+    return (pod["metadata"].get("labels") or {}).get("controller-revision-hash")
+
+
 def has_other_revision(pod: Object, stateful_set: Object) -> bool:
     """Whether a pod has another revision than the template; equal templates share a ControllerRevision."""
-    revision = (pod["metadata"].get("labels") or {}).get("controller-revision-hash")
-    return bool(revision != stateful_set["status"].get("updateRevision"))
+    return bool(revision_of(pod) != stateful_set["status"].get("updateRevision"))
 
 
 def partition_of(strategy: Object) -> int:
@@ -100,14 +116,20 @@ def partition_of(strategy: Object) -> int:
     return int((strategy.get("rollingUpdate") or {}).get("partition") or 0)
 
 
+def ordinal_of(pod: str) -> int:
+    """Return the ordinal in the name of a pod."""
+    return int(pod.rpartition("-")[2])
+
+
 def is_below(pod: str, strategy: Object) -> bool:
     """Whether the strategy's partition keeps a rollout away from the pod."""
-    return int(pod.rpartition("-")[2]) < partition_of(strategy)
+    return ordinal_of(pod) < partition_of(strategy)
 
 
 def would_restart(pod: Object, stateful_set: Object, strategy: Object) -> bool:
     """Whether the controller would restart the pod under this strategy."""
-    return has_other_revision(pod, stateful_set) and not is_below(pod["metadata"]["name"], strategy)
+    is_reached = strategy != ON_DELETE and not is_below(pod["metadata"]["name"], strategy)
+    return is_reached and has_other_revision(pod, stateful_set)
 
 
 def flag_of(stateful_set: Object, pins: Pins) -> str | None:
@@ -117,9 +139,18 @@ def flag_of(stateful_set: Object, pins: Pins) -> str | None:
 
 
 def flag_in_pod(pod: Object, pins: Pins) -> str | None:
-    """Return the flag's text in a pod, where an admission webhook may have added containers and variables."""
+    """Return the flag's text in a pod, where an admission webhook may have added containers and variables.
+
+    A survivor of an older template may have any other text, or none: it counts as not edited.
+    """
     if pins.joins_by_itself:
         return pins.flag.original
     if is_in_config_map(pins.flag):
-        return flag_in_config_map_of(pod, pins.container, pins.flag)
-    return flag_text_in(pod, pins.container) or None
+        text = flag_in_config_map_of(pod, pins.container, pins.flag)
+    else:
+        text = flag_text_in(pod, pins.container) or None
+    if text != pins.flag.existing and any(
+        each.pod_uid == pod["metadata"].get("uid") for each in pins.survivors
+    ):
+        return pins.flag.original
+    return text

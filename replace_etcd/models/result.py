@@ -4,8 +4,9 @@ from datetime import datetime
 from enum import StrEnum
 
 from replace_etcd.models import Message
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
+from replace_etcd.models.plan import Check, DrainedPod, IfSet, Member, Plan
 
 
 class Outcome(StrEnum):
@@ -66,13 +67,13 @@ class ReplacementResult(Message):
 
 def one_line(reason: str) -> str:
     """A reason that has a line for each thought, where there is room for one."""
-    return "; ".join(reason.splitlines())
+    return "; ".join(reason.replace(":\n", ": ").splitlines())
 
 
 class Progress(Message):
     """The answer of the query `progress`; `reason` says why it waits, or why it ended.
 
-    The last three are those of the plan.
+    The last four are those of the plan.
     """
 
     phase: Phase
@@ -85,6 +86,7 @@ class Progress(Message):
     choices: list[str] = []
     deadline: datetime | None = None
     reason: str = ""
+    diagnosis: IfSet[EtcdDiagnosis | None] = None
     verdicts: list[Check] = []
     actions: list[str] = []
     drained: list[DrainedPod] = []

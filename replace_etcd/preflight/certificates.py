@@ -7,7 +7,7 @@ utility Pod reads them, before anything is removed.
 
 from datetime import UTC, datetime, timedelta
 
-from replace_etcd.certificates import Certificate, expire_too_soon, parse_certificates, time_left
+from replace_etcd.certificates import RENEW, Certificate, expire_too_soon, parse_certificates, time_left
 from replace_etcd.cluster import Object
 from replace_etcd.errors import NotSent, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.survivors import container_runs
@@ -56,12 +56,12 @@ def _judge(state: PreflightState, found: list[Certificate]) -> None:
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
         evidence = f"{listed}; members with expired certificates refuse each other and look failed"
-        state.findings.refuse("certificates", evidence, "renew them, then check which members still fail")
+        state.findings.refuse("certificates", evidence, f"{RENEW}, then check which members still fail")
     elif any(one.not_after - now < needed for one in found):
         evidence = (
             f"{listed}; they must be valid for {needed}, because the replacement may be on hold that long"
         )
-        state.findings.refuse("certificates", evidence, "renew them, or shorten limits.hold")
+        state.findings.refuse("certificates", evidence, f"{RENEW}, or shorten limits.hold")
     elif found:
         state.findings.ok("certificates", listed)
 

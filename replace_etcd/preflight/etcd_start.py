@@ -10,17 +10,12 @@ from itertools import chain
 
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.config_maps import ORIGIN, Origin
 from replace_etcd.kubernetes.patches import replaced, tested
 from replace_etcd.kubernetes.pod_template import arguments, container_index, without_comments
 from replace_etcd.kubernetes.variables import Variable, in_template, variables_of
-from replace_etcd.preflight.commands import (
-    afterwards,
-    edit_by_hand,
-    edit_config_map,
-    edit_template,
-    removal,
-)
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
 
 _OPTION = re.compile(r"(?<!\S)--?([a-z][a-z0-9-]+)")
@@ -43,7 +38,7 @@ def _container(state: PreflightState) -> tuple[Object, str]:
 
 async def _options(state: PreflightState) -> None:
     """Refuse an option that is a flag and a variable: etcd ends at once with both."""
-    name, (container, base) = "etcd options", _container(state)
+    name, (container, _) = "etcd options", _container(state)
     if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in state.etcd_container["env"]):
         state.findings.ok(name, "etcd takes them from its config file alone")
         return
@@ -54,16 +49,15 @@ async def _options(state: PreflightState) -> None:
             f"{_flag(each)} in its command line and {each} {_where(variables.found[each])}" for each in twice
         ]
         evidence = f"container {state.container} has {'; '.join(places)}; etcd does not start with both"
-        commands = _without_variables(state, base, {each: variables.found[each] for each in twice})
-        then = "then delete the pod that fails: it may start again"
-        state.findings.refuse(name, evidence, f"remove the variable: {'; '.join([*commands, then])}")
+        state.findings.refuse(
+            name, evidence, _set_once(state, {each: variables.found[each] for each in twice})
+        )
     elif variables.unread:
         sources = ", ".join(variables.unread)
         evidence = (
             f"the variables of {sources} were not read; etcd does not start if one of them is also a flag"
         )
-        command = f"kubectl -n {state.namespace} describe {' '.join(variables.unread[0].lower().split())}"
-        state.findings.warn(name, evidence, f"check that it has no ETCD_INITIAL_CLUSTER_STATE: {command}")
+        state.findings.warn(name, evidence, _list_variables(state, variables.unread))
     else:
         state.findings.ok(name, "none is both a flag and a variable")
 
@@ -96,18 +90,52 @@ def _where(variable: Variable) -> str:
     return f"in ConfigMap {variable.config_map}" if variable.config_map else "in its env"
 
 
-def _without_variables(state: PreflightState, base: str, variables: dict[str, Variable]) -> Iterator[str]:
-    """Return a command for each ConfigMap, and one for the container, whose last variable is removed first."""
+def _list_variables(state: PreflightState, sources: list[str]) -> WayOut:
+    return WayOut(
+        sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them",
+        commands=[
+            kubectl_commands.kubectl(state.namespace, "describe", *each.lower().split()) for each in sources
+        ],
+    )
+
+
+def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
+    """Remove the variables, the container's last one first; not from a ConfigMap on which a running member relies."""
+    found, (_, base) = state.stateful_set, _container(state)
+    if needed := [name for name, each in variables.items() if each.config_map and _is_relied_on(state, name)]:
+        return _remove_flags(state, needed)
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
     operations = [
-        removal(f"{base}/env/{position}", "/name", name) for position, name in sorted(own, reverse=True)
+        kubectl_commands.removal(f"{base}/env/{position}", "/name", name)
+        for position, name in sorted(own, reverse=True)
     ]
-    if operations:
-        yield edit_template(state, list(chain(*operations))) + afterwards(state)
+    commands = [kubectl_commands.edit_template(found, list(chain(*operations)))] if operations else []
     for each in variables.values():
         if each.config_map:
-            patch = f'[{{"op":"remove","path":"/data/{each.key}"}}]'
-            yield f"kubectl -n {state.namespace} patch configmap {each.config_map} --type=json -p '{patch}'"
+            commands += kubectl_commands.edit_config_map(found, each.config_map, {"data": {each.key: None}})
+    return WayOut(
+        sentence="remove the variable; the pod that fails may start again once it is deleted",
+        commands=list(dict.fromkeys(commands)),
+        afterwards=kubectl_commands.afterwards(found),
+    )
+
+
+def _is_relied_on(state: PreflightState, variable: str) -> bool:
+    """Whether a running pod has the option from a ConfigMap alone, which it reads again if its container restarts."""
+    running = [pod["spec"] for pod in state.pods.values() if container_runs(pod, state.container)]
+    containers = [spec["containers"][container_index(spec, state.container)] for spec in running]
+    return any(
+        variable in variables_of(each, state.config_maps).found and not _set_twice(each, [variable])
+        for each in containers
+    )
+
+
+def _remove_flags(state: PreflightState, variables: list[str]) -> WayOut:
+    return WayOut(
+        sentence=f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
+        commands=kubectl_commands.edit_by_hand(state.stateful_set),
+        afterwards=kubectl_commands.afterwards(state.stateful_set),
+    )
 
 
 async def _force_new_cluster(state: PreflightState) -> None:
@@ -115,21 +143,34 @@ async def _force_new_cluster(state: PreflightState) -> None:
     name, (container, base) = "--force-new-cluster", _container(state)
     danger = "a member that restarts with it becomes a cluster of its own"
     if origin := _forced_by_config_map(state.etcd_container):
-        way_out = f"take it out: {edit_config_map(state, origin.config_map)}"
-        state.findings.refuse(name, f"{origin} has it; {danger}", way_out)
+        state.findings.refuse(name, f"{origin} has it; {danger}", _unforce_config_map(state, origin))
         return
     found = list(_forced(container))
     pods = [pod for pod, each in state.pods.items() if _pod_is_forced(state, each)]
     if found:
         evidence = f"container {state.container} has it in {', '.join(place for place, _ in found)}; {danger}"
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
-        way_out = f"remove it: {edit_template(state, operations)}{afterwards(state)}"
+        way_out: WayOut | str = WayOut(
+            sentence="remove it",
+            commands=[kubectl_commands.edit_template(state.stateful_set, operations)],
+            afterwards=kubectl_commands.afterwards(state.stateful_set),
+        )
         state.findings.refuse(name, evidence, way_out)
     elif pods:
         way_out = "once every member is healthy, delete these pods one at a time; each comes back without it"
         state.findings.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
     else:
         state.findings.ok(name, "not set")
+
+
+def _unforce_config_map(state: PreflightState, origin: Origin) -> WayOut:
+    """The key of a variable stays: a container whose `configMapKeyRef` names a missing key does not start again."""
+    change = None if origin.is_file else {"data": {origin.key: "false"}}
+    return WayOut(
+        sentence="set it to false",
+        commands=kubectl_commands.edit_config_map(state.stateful_set, origin.config_map, change),
+        afterwards=kubectl_commands.afterwards(state.stateful_set),
+    )
 
 
 def _forced_by_config_map(container: Object) -> Origin | None:
@@ -156,9 +197,13 @@ def _forced(container: Object) -> Iterator[tuple[str, str]]:
 def _without(path: str, text: str) -> Patch:
     """Return the operations that take the option out of a text, or remove what would be empty."""
     if not text:
-        return removal(path, "/name", _FORCED)
+        return kubectl_commands.removal(path, "/name", _FORCED)
     rest = _FORCE.sub("", text)
-    return [tested(path, text), replaced(path, rest)] if rest.strip() else removal(path, "", text)
+    return (
+        [tested(path, text), replaced(path, rest)]
+        if rest.strip()
+        else kubectl_commands.removal(path, "", text)
+    )
 
 
 async def _other_membership_changes(state: PreflightState) -> None:
@@ -169,9 +214,14 @@ async def _other_membership_changes(state: PreflightState) -> None:
         said = "; ".join(f"{what} runs `{change}`" for what, _, change in found)
         evidence = f"{said}; nobody else may change the members during the replacement"
         removable = [{"op": "remove", "path": pointer} for _, pointer, _ in reversed(found) if pointer]
-        way_out = "take it out until the end of the replacement: "
-        way_out += edit_template(state, removable) if removable else edit_by_hand(state)
-        way_out += afterwards(state)
+        stateful_set = state.stateful_set
+        way_out = WayOut(
+            sentence="take it out until the end of the replacement",
+            commands=[kubectl_commands.edit_template(stateful_set, removable)]
+            if removable
+            else kubectl_commands.edit_by_hand(stateful_set),
+            afterwards=kubectl_commands.afterwards(stateful_set),
+        )
         state.findings.refuse(name, evidence, way_out)
         return
     others = [container["name"] for container in spec.get("initContainers") or []]

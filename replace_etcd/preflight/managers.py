@@ -3,7 +3,10 @@
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.cluster import FIELD_MANAGER
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.field_owners import FieldOwner, is_run_by_people, owners
+from replace_etcd.kubernetes.patches import replaced
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "no other manager"
@@ -23,10 +26,7 @@ def check_managers(state: PreflightState) -> None:
     applying = [owner for owner in others if owner.applies]
     controllers = [owner for owner in applying if not is_run_by_people(owner)]
     if controllers:
-        command = f"kubectl patch -n {state.namespace} statefulset {state.stateful_set_name}"
-        patch = '[{"op":"replace","path":"/metadata/managedFields","value":[{}]}]'
-        way_out = f"pause it, then remove its ownership: {command} --type=json -p '{patch}'"
-        state.findings.refuse(NAME, _listed(controllers), way_out)
+        state.findings.refuse(NAME, _listed(controllers), _remove_ownership(state))
     elif applying:
         tools = " and ".join(sorted({owner.manager for owner in applying}))
         way_out = f"do not run {tools} for this StatefulSet until the end: it would overwrite the edit"
@@ -36,6 +36,14 @@ def check_managers(state: PreflightState) -> None:
         state.findings.warn(NAME, f"just edited by {', '.join(recent)}", way_out)
     else:
         state.findings.ok(NAME, "nobody applies the flag or updateStrategy")
+
+
+def _remove_ownership(state: PreflightState) -> WayOut:
+    change = [replaced("/metadata/managedFields", [{}])]
+    return WayOut(
+        sentence="pause it, then remove its ownership",
+        commands=[kubectl_commands.patch(state.namespace, "statefulset", state.stateful_set_name, change)],
+    )
 
 
 def _listed(applying: list[FieldOwner]) -> str:

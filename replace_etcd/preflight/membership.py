@@ -4,10 +4,16 @@ from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.kubernetes.pod_template import expand, option
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.config_maps import ORIGIN
+from replace_etcd.kubernetes.patches import replaced, tested
+from replace_etcd.kubernetes.pod_template import container_index, expand, option
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
+
+_VARIABLE = "ETCD_INITIAL_CLUSTER"
 
 
 def belongs_to(member: Member, pod: str) -> bool:
@@ -31,9 +37,8 @@ def refuse_members_without_pod(state: PreflightState, members: list[Member]) -> 
     name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
     evidence = f"{'; '.join(kinds)}: no pod of StatefulSet {name} ({replicas} replicas) is its own"
     commands = [command_for_people(state, ["member", "remove", each.id]) for each in members]
-    state.findings.refuse(
-        "every member has a pod", evidence, f"remove it, then start again: {'; '.join(commands)}", fatal=True
-    )
+    way_out = WayOut(sentence="remove it, then start again", commands=commands)
+    state.findings.refuse("every member has a pod", evidence, way_out, fatal=True)
 
 
 def command_for_people(state: PreflightState, arguments: list[str]) -> str:
@@ -82,11 +87,33 @@ def check_initial_cluster(state: PreflightState) -> None:
     more, fewer = ", ".join(sorted(found - wanted)), ", ".join(sorted(wanted - found))
     parts = [f"names {more}, not in the member list" if more else "", f"lacks {fewer}" if fewer else ""]
     evidence = f"{' and '.join(part for part in parts if part)}: the new member would not start"
-    way_out = (
-        f"set it in StatefulSet {state.stateful_set_name}, with updateStrategy OnDelete in the same edit so "
-        f"that no pod is restarted: --initial-cluster={_as_flag(listed)}"
-    )
-    state.findings.refuse(name, evidence, way_out)
+    state.findings.refuse(name, evidence, _set_initial_cluster(state, _as_flag(listed)))
+
+
+def _set_initial_cluster(state: PreflightState, value: str) -> WayOut:
+    """Write the value where the option is; a member that has data does not read it."""
+    found, spec = state.stateful_set, state.stateful_set["spec"]["template"]["spec"]
+    index, old = container_index(spec, state.container), option(state.etcd_container, "initial-cluster") or ""
+    in_command_line = [
+        [tested(path, word), replaced(path, word.replace(old, value))]
+        for field in ("command", "args")
+        for position, word in enumerate(spec["containers"][index].get(field) or [])
+        if old in word and (path := f"/spec/template/spec/containers/{index}/{field}/{position}")
+    ]
+    variable = next((each for each in state.etcd_container["env"] if each["name"] == _VARIABLE), None)
+    sentence = f"set --initial-cluster={value}"
+    if variable and (origin := variable.get(ORIGIN)):
+        change = None if origin.is_file else {"data": {origin.key: value}}
+        commands = kubectl_commands.edit_config_map(found, origin.config_map, change)
+    elif variable:
+        commands = [
+            kubectl_commands.edit_container(found, state.container, env=[{"name": _VARIABLE, "value": value}])
+        ]
+    elif len(in_command_line) == 1:
+        commands = [kubectl_commands.edit_template(found, in_command_line[0])]
+    else:
+        commands = kubectl_commands.edit_by_hand(found)
+    return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
 
 
 def _listed_then(state: PreflightState) -> list[tuple[str, str]]:

@@ -32,6 +32,6 @@ async def refuse_missing_pods(state: PreflightState) -> bool:
     if not missing:
         return False
     reasons = await gather(*(why_missing(state.tools.cluster, state.namespace, pod) for pod in missing))
-    way_out = f"{way_to_create(state.namespace, missing[0])}; then start again"
+    way_out = way_to_create(state.namespace, missing[0]).model_copy(update={"afterwards": "then start again"})
     state.findings.refuse("every replica has a pod", "; ".join(reasons), way_out, fatal=True)
     return True

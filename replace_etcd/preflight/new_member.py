@@ -4,12 +4,13 @@ from replace_etcd.cluster import SERVICE, Object
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.headless_service import is_ours_to_restore, names_all_pods
 from replace_etcd.kubernetes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.pod_template import container_index, is_ready
 from replace_etcd.kubernetes.probes import described, fatal_probe, needs_sync, seconds_of
 from replace_etcd.models.phase import Phase
-from replace_etcd.preflight.commands import afterwards, edit_container
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
 
 DNS_SECONDS = 2
@@ -32,7 +33,7 @@ async def _service(state: PreflightState) -> None:
         state.findings.ok(name, "a new pod is Ready, and has its name, as soon as it runs")
         return
     why = "the new member is not Ready before the others have found it by name"
-    way_out = _way_out(state.namespace, service)
+    way_out = _name_all_pods(state.namespace, service)
     names_all = await _names_all(state, service)
     if names_all:
         state.findings.ok(name, f"Service {service} names pods that are not Ready")
@@ -45,17 +46,18 @@ async def _service(state: PreflightState) -> None:
         state.findings.ok(name, evidence)
     elif names_all is None:
         evidence = f"it is not known whether Service {service} has publishNotReadyAddresses; {why}"
-        state.findings.warn(name, evidence, f"make sure that it has: {way_out}")
+        state.findings.warn(name, evidence, way_out)
     else:
         evidence = f"Service {service} names only Ready pods (no publishNotReadyAddresses), and {why}"
         state.findings.refuse(name, evidence, way_out)
 
 
-def _way_out(namespace: str, service: str) -> str:
-    patch = '{"spec":{"publishNotReadyAddresses":true}}'
-    return (
-        f"kubectl -n {namespace} patch service {service} -p '{patch}'; no pod is restarted for it, and a worker that"
-        " may get and patch services does it by itself"
+def _name_all_pods(namespace: str, service: str) -> WayOut:
+    change = {"spec": {"publishNotReadyAddresses": True}}
+    return WayOut(
+        sentence="let the Service name all pods, which restarts none",
+        commands=[kubectl_commands.patch(namespace, "service", service, change)],
+        afterwards="a worker that may get and patch services does that by itself",
     )
 
 
@@ -113,7 +115,11 @@ async def _probes(state: PreflightState) -> None:
     evidence = (
         f"{described(container, probe)}; the snapshot of {size / 2**20:.0f} MiB may take {needed:.0f} s"
     )
-    way_out = f"take it out until the end: {edit_container(state, **{probe: None})}{afterwards(state)}"
+    way_out = WayOut(
+        sentence="take the probe out until the end",
+        commands=[kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})],
+        afterwards=kubectl_commands.afterwards(state.stateful_set),
+    )
     if is_of_runbook(state.stateful_set, state.tools.settings.stateful_set):
         state.findings.warn(name, evidence, way_out)
     else:

@@ -1,12 +1,16 @@
 """Preflight, first part: the admin cluster, the user cluster and its objects."""
 
-from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
+from itertools import count
+
+from replace_etcd.cluster import CLAIM, CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.certificate_volumes import certificate_volumes, secrets_of
 from replace_etcd.kubernetes.config_maps import read_config_maps
 from replace_etcd.kubernetes.etcdctl_access import password_file
 from replace_etcd.kubernetes.flag_copy import copy_of
 from replace_etcd.kubernetes.flag_in_config_map import (
+    WrongConfigMap,
     copied_from,
     copy_name,
     find_flag_anywhere,
@@ -15,14 +19,21 @@ from replace_etcd.kubernetes.flag_in_config_map import (
 )
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.hosted_etcd import container_name, is_of_runbook, too_few
-from replace_etcd.kubernetes.pod_template import NotFound, nothing_to_edit
+from replace_etcd.kubernetes.pod_template import (
+    VARIABLE,
+    FlagNotSet,
+    NotFound,
+    container_index,
+    nothing_to_edit,
+)
 from replace_etcd.kubernetes.stateful_set import owned_pods, stateful_set_name
 from replace_etcd.kubernetes.user_cluster import unclear_conditions, work_under_way
+from replace_etcd.kubernetes.variables import in_template
 from replace_etcd.models.phase import PAST_THE_REMOVAL
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.access import NO_QUORUM
 from replace_etcd.preflight.budget import check_budget
 from replace_etcd.preflight.client_pod import check_client_secret
-from replace_etcd.preflight.commands import set_flag
 from replace_etcd.preflight.etcd_start import check_etcd_start
 from replace_etcd.preflight.managers import check_managers
 from replace_etcd.preflight.resume import check_record
@@ -48,9 +59,7 @@ async def check_objects(state: PreflightState) -> None:
         return
     state.stateful_set = stateful_set
     if why := too_few(stateful_set["spec"]["replicas"]):
-        findings.refuse(
-            "StatefulSet", f"{state.namespace}/{state.stateful_set_name}: {why}", NO_QUORUM, fatal=True
-        )
+        await _refuse_too_few(state, why)
         return
     if state.owner_not_read and is_of_runbook(stateful_set, state.tools.settings.stateful_set):
         findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
@@ -65,6 +74,37 @@ async def check_objects(state: PreflightState) -> None:
         await run_check(state, _copy_of_config_map)
         await check_etcd_start(state)
         await check_budget(state)
+
+
+async def _refuse_too_few(state: PreflightState, why: str) -> None:
+    """Tell a small etcd from one that was scaled down: the members of the deleted pods are only stopped."""
+    name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
+    claims = await _claims_without_pod(state)
+    if not claims:
+        state.findings.refuse("StatefulSet", f"{state.namespace}/{name}: {why}", NO_QUORUM, fatal=True)
+        return
+    evidence = (
+        f"{state.namespace}/{name} was scaled down to {replicas}: no pod uses the data in {', '.join(claims)}"
+    )
+    scale = kubectl_commands.kubectl(
+        state.namespace, "scale", "statefulset", name, f"--replicas={replicas + len(claims)}"
+    )
+    way_out = WayOut(sentence="scale it back, which restarts no pod", commands=[scale])
+    state.findings.refuse("StatefulSet", evidence, way_out, fatal=True)
+
+
+async def _claims_without_pod(state: PreflightState) -> list[str]:
+    """Return a claim for each ordinal that follows the last pod's, as far as they are kept."""
+    spec, kept = state.stateful_set["spec"], list[str]()
+    first = (spec.get("ordinals") or {}).get("start", 0)
+    for template in (spec.get("volumeClaimTemplates") or [])[:1]:
+        for ordinal in count(first + spec["replicas"]):
+            name = f"{template['metadata']['name']}-{state.stateful_set_name}-{ordinal}"
+            claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
+            if claim is None or "deletionTimestamp" in claim["metadata"]:
+                break
+            kept.append(name)
+    return kept
 
 
 async def _find_stateful_set(state: PreflightState) -> Object | None:
@@ -83,16 +123,25 @@ async def _find_stateful_set(state: PreflightState) -> Object | None:
     return there
 
 
-async def _unfinished(state: PreflightState, begun: str) -> tuple[str, str]:
+async def _unfinished(state: PreflightState, begun: str) -> tuple[str, WayOut]:
     """Return why no other etcd of the namespace is replaced now, and how to finish the replacement that was begun."""
     namespace, node = state.namespace, state.record.node if state.record else ""
     evidence = f"the unfinished replacement in {namespace} is of {begun}"
     if await state.tools.cluster.get(STATEFUL_SET, begun, namespace):
-        start = f"replace-etcd start --user-cluster {namespace} --stateful-set {begun}"
-        return evidence, f"finish that one first: {start}"
-    delete = f"kubectl -n {namespace} delete configmap {state.tools.settings.record}"
-    way_out = f"if it is gone for good, see that {node} is not left cordoned, and delete the record: {delete}"
-    return f"{evidence}, which is gone", way_out
+        return evidence, _finish_first(namespace, begun)
+    sentence = f"if it is gone for good, see that {node} is not left cordoned, and delete the record"
+    return f"{evidence}, which is gone", _delete_config_map(sentence, namespace, state.tools.settings.record)
+
+
+def _finish_first(namespace: str, stateful_set: str) -> WayOut:
+    start = f"replace-etcd start --user-cluster {namespace} --stateful-set {stateful_set}"
+    return WayOut(sentence="finish that one first", commands=[start])
+
+
+def _delete_config_map(sentence: str, namespace: str, name: str) -> WayOut:
+    return WayOut(
+        sentence=sentence, commands=[kubectl_commands.kubectl(namespace, "delete", "configmap", name)]
+    )
 
 
 async def _find_flag(state: PreflightState) -> None:
@@ -107,9 +156,31 @@ async def _find_flag(state: PreflightState) -> None:
             copy = copy_name(settings)
             state.flag = find_flag_anywhere(template, state.container, state.config_maps, copy)
     except NotFound as error:
-        state.findings.refuse(name, str(error), set_flag(state, error), fatal=True)
+        state.findings.refuse(name, str(error), _set_flag(state, error), fatal=True)
     else:
         state.findings.ok(name, _place_of_flag(state))
+
+
+def _set_flag(state: PreflightState, error: NotFound) -> WayOut:
+    """Return the way out where the flag cannot be edited; a variable in `env` overrides one of a ConfigMap."""
+    found = state.stateful_set
+    if not state.container:
+        return WayOut(sentence="set REPLACE_ETCD_CONTAINER to the etcd container")
+    if isinstance(error, WrongConfigMap):
+        sentence = "write `new` there, which no running member reads"
+        commands = kubectl_commands.edit_config_map(found, error.config_map)
+    elif isinstance(error, FlagNotSet):
+        grant = f"grant get of configmaps in {state.namespace}, or " if state.config_maps.forbidden else ""
+        sentence = f"{grant}set it as a variable of the container, which overrides any other"
+        spec = found["spec"]["template"]["spec"]
+        variable: Object = {"name": VARIABLE, "value": "new"}
+        if VARIABLE in in_template(spec["containers"][container_index(spec, state.container)]):
+            variable["valueFrom"] = None
+        commands = [kubectl_commands.edit_container(found, state.container, env=[variable])]
+    else:
+        sentence = "let the args have it once, as --initial-cluster-state=new, and no --config-file"
+        commands = kubectl_commands.edit_by_hand(found)
+    return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
 
 
 def _place_of_flag(state: PreflightState) -> str:
@@ -132,8 +203,8 @@ async def _copy_of_config_map(state: PreflightState) -> None:
     found = await state.tools.cluster.get(CONFIG_MAP, flag.existing, state.namespace)
     if found is not None and copied_from(found) != flag.original:
         evidence = f"there is a ConfigMap {flag.existing} that is no copy of {flag.original}"
-        delete = f"kubectl -n {state.namespace} delete configmap {flag.existing}"
-        state.findings.refuse("copy of the ConfigMap", evidence, f"if nothing uses it, delete it: {delete}")
+        way_out = _delete_config_map("if nothing uses it, delete it", state.namespace, flag.existing)
+        state.findings.refuse("copy of the ConfigMap", evidence, way_out)
 
 
 async def _read_config_maps(state: PreflightState, template: Object) -> None:
@@ -202,7 +273,8 @@ async def _fleet_stop(state: PreflightState) -> None:
     elif state.record is not None and state.record.furthest in PAST_THE_REMOVAL:
         state.findings.warn(name, f"{stopped}; this one is finished, because its member is already removed")
     else:
-        way_out = f"ask who created it; deleting ConfigMap {place} lifts the stop"
+        namespace, _, config_map = place.partition("/")
+        way_out = _delete_config_map("ask who created it; this lifts the stop", namespace, config_map)
         state.findings.refuse(name, stopped, way_out)
 
 

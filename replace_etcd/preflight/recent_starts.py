@@ -7,6 +7,8 @@ and the failed member had acknowledged may now be only in the failed member's da
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
 
 RECENTLY = timedelta(minutes=15)
@@ -22,18 +24,21 @@ def check_starts(state: PreflightState) -> None:
     if not recent:
         state.findings.ok(NAME, "; ".join(listed))
         return
-    logs = "; ".join(_logs(state.namespace, pod, container, restarts=starts[pod][1]) for pod in recent)
-    way_out = (
-        f'find out why ({logs}); `"member-initialized":false` there means that it began without data: unless the'
-        f" cluster is new, {state.replica} may have the only copy of acknowledged writes: copy its volume first"
+    way_out = WayOut(
+        sentence="find out why",
+        commands=[_logs(state.namespace, pod, container, restarts=starts[pod][1]) for pod in recent],
+        afterwards=(
+            '`"member-initialized":false` there means that it began without data: unless the cluster is new,'
+            f" {state.replica} may have the only copy of acknowledged writes: copy its volume first"
+        ),
     )
     state.findings.warn(NAME, "; ".join(listed), way_out)
 
 
 def _logs(namespace: str, pod: str, container: str, *, restarts: int) -> str:
     """The command for the log before the start; a container that was never restarted has only the present one."""
-    previous = " --previous" if restarts else ""
-    return f"kubectl -n {namespace} logs {pod} -c {container}{previous}"
+    previous = ["--previous"] if restarts else []
+    return kubectl_commands.kubectl(namespace, "logs", pod, "-c", container, *previous)
 
 
 def _start(pod: Object, container: str) -> tuple[datetime | None, int]:

@@ -10,8 +10,10 @@ and budget as they were before. The run begins with
 """
 
 import re
+import shlex
 
 from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.pod_template import (
     container_index,
@@ -22,6 +24,7 @@ from replace_etcd.kubernetes.pod_template import (
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import FlagPlace, Member, Pins, Resume
 from replace_etcd.models.record import Record
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.membership import peer_urls_by_template
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.temporal.runs import Chain
@@ -29,11 +32,6 @@ from replace_etcd.temporal.runs import Chain
 _INITIAL_CLUSTER = re.compile(r"--?initial-cluster[= ][^\s'\"]+")
 AFTER_THE_REMOVAL = tuple(phase for phase in PAST_THE_REMOVAL if phase is not Phase.REMOVING)
 AFTER_ADDING = (Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING)
-WAIT_OR_CANCEL = "wait for {0}, or stop it: temporal workflow cancel --workflow-id {0}"
-GIVE_BACK = (
-    "wait until it is finished, or give the record back: kubectl -n {0} patch configmap {1} --type=merge "
-    """-p '{{"data":{{"taken-over-by-hand":null}}}}'"""
-)
 BY_HAND = (
     "follow the instructions in its key what-to-do-by-hand.txt, or, if that Temporal is gone for good, start with"
     " take_over and a reason"
@@ -54,7 +52,7 @@ async def check_record(state: PreflightState) -> None:
     chain = await _chain(state, record)
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
-        findings.refuse("no other replacement", evidence, GIVE_BACK.format(state.namespace, name))
+        findings.refuse("no other replacement", evidence, _give_back(state.namespace, name))
     elif _is_its_own(state, record):
         findings.ok("no other replacement", "the record belongs to this run")
     elif chain is Chain.CLOSED:
@@ -70,7 +68,23 @@ async def check_record(state: PreflightState) -> None:
     elif chain is Chain.UNKNOWN:
         findings.refuse("no other replacement", f"{evidence}; its Temporal cannot be asked", BY_HAND)
     else:
-        findings.refuse("no other replacement", evidence, WAIT_OR_CANCEL.format(record.workflow_id))
+        findings.refuse("no other replacement", evidence, _wait_or_cancel(record.workflow_id))
+
+
+def _give_back(namespace: str, record: str) -> WayOut:
+    return WayOut(
+        sentence="wait until it is finished, or give the record back",
+        commands=[
+            kubectl_commands.patch(namespace, "configmap", record, {"data": {"taken-over-by-hand": None}})
+        ],
+    )
+
+
+def _wait_or_cancel(workflow_id: str) -> WayOut:
+    return WayOut(
+        sentence=f"wait for {workflow_id}, or stop it",
+        commands=[shlex.join(["temporal", "workflow", "cancel", "--workflow-id", workflow_id])],
+    )
 
 
 def _is_its_own(state: PreflightState, record: Record) -> bool:

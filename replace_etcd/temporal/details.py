@@ -5,6 +5,8 @@ from functools import lru_cache
 
 from pydantic import BaseModel, ValidationError
 
+from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
 from replace_etcd.models.plan import Check, Pins, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
@@ -21,14 +23,18 @@ WAITS = {
     "node": "Waits for its node",
 }
 EDIT_STAYS = "the StatefulSet keeps --initial-cluster-state=existing and OnDelete"
+_CODE = re.compile(r"`([^`]+)`|(--\w[\w-]*(?:=[\w.:/-]+)?|\{[^`]*\}|\w+://[^\s`,;)]+|www\.[^\s`,;)]+)")
+_MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
 
 
 def details(workflow_id: str, request: ReplacementRequest, plan: Plan | None, progress: Progress) -> str:
-    """The page of a replacement: first the question to people, then the steps, then the plan."""
+    """The page of a replacement: the diagnosis, the question to people, the steps, and the plan."""
     pins = plan.pins if plan else None
     replica = pins.replica if pins else request.failed_replica or "the failed replica"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
+    if progress.diagnosis:
+        lines += _diagnosis(progress.diagnosis)
     if progress.waiting_for:
         lines += _question(workflow_id, progress)
     elif progress.reason:
@@ -41,8 +47,30 @@ def details(workflow_id: str, request: ReplacementRequest, plan: Plan | None, pr
 
 @lru_cache(maxsize=1024)  # the page has the same texts after each step
 def _as_code(text: str) -> str:
-    """Format flags and objects as code; otherwise the Web UI changes `--` and quotes."""
-    return re.sub(r"--\w[\w-]*(?:=[\w.:/-]+)?|\{.*\}", lambda found: f"`{found[0]}`", text)
+    """Format flags, objects and URLs as code, and escape the rest: a message may quote a log.
+
+    Outside of code the Web UI changes `--` and quotes, and makes links.
+    """
+    text, parts, start = printable(one_line(text)), [], 0
+    for found in _CODE.finditer(text):
+        parts += [_MARKUP.sub(r"\\\g<0>", text[start : found.start()]), f"`{found[1] or found[2]}`"]
+        start = found.end()
+    return "".join([*parts, _MARKUP.sub(r"\\\g<0>", text[start:])])
+
+
+def _block(lines: list[str]) -> list[str]:
+    """A code block, whose fence no line can close."""
+    longest = max((len(run) for line in lines for run in re.findall("`+", line)), default=0)
+    fence = "`" * max(3, longest + 1)
+    return [fence, *map(printable, lines), fence]
+
+
+def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
+    lines = [_as_code(diagnosis.summary), ""]
+    for member in diagnosis.failed:
+        if member.log:
+            lines += [f"The last lines of the log of {member.pod}:", "", *_block(member.log), ""]
+    return lines
 
 
 def _question(workflow_id: str, progress: Progress) -> list[str]:
@@ -50,7 +78,10 @@ def _question(workflow_id: str, progress: Progress) -> list[str]:
     waits = WAITS.get(progress.waiting_for or "", f"Waits for {progress.waiting_for}")
     lines = [f"**{waits}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
     if progress.reason:
-        lines += [f"> {_as_code(line)}  " for line in progress.reason.splitlines()] + [""]
+        for line in progress.reason.splitlines():
+            quoted = _block([line]) if is_command(line) else [f"{_as_code(line)}  "]
+            lines += [f"> {each}" for each in quoted]
+        lines.append("")
     for choice in progress.choices:
         lines += [f"**{choice}**: {ANSWERS[choice].meaning}", "", "```"]
         lines += [command(choice, workflow_id), temporal_command(choice, workflow_id), "```", ""]
@@ -88,13 +119,22 @@ def diagnosis_details(checks: list[Check]) -> str:
 
 
 def _verdicts(checks: list[Check]) -> list[str]:
-    """A table, the worst first."""
-    lines = ["| verdict | check | evidence |", "|---|---|---|"]
+    """A table, the worst first, and below it each way out that has commands."""
+    lines, below = ["| verdict | check | evidence |", "|---|---|---|"], []
     for check in sorted(checks, key=lambda check: WORST_FIRST.index(check.verdict)):
-        way_out = f" ({check.way_out})" if check.way_out else ""
-        cells = (VERDICTS[check.verdict], _as_code(check.name), _as_code(f"{check.evidence}{way_out}"))
+        way_out = way_out_of(check)
+        in_table = f" ({check.way_out})" if check.way_out and not check.commands else ""
+        cells = (VERDICTS[check.verdict], _as_code(check.name), _as_code(f"{check.evidence}{in_table}"))
         lines.append(f"| {' | '.join(cell.replace('|', '/') for cell in cells)} |")
-    return lines
+        if check.commands:
+            below += [
+                "",
+                f"**{_as_code(check.name)}**: {_as_code(way_out.sentence)}:",
+                "",
+                *_block(check.commands),
+            ]
+            below += ["", _as_code(way_out.afterwards)] if way_out.afterwards else []
+    return [*lines, *below]
 
 
 def restored_details(records: list[Restored], steps: list[Step], current: str | None) -> str:
@@ -122,11 +162,14 @@ def refusal(plan: Plan) -> str:
 
 
 def held(why: str, refusals: list[Check], stays: str) -> str:
-    """The question if a replacement is on hold: what happened, the way out, and what stays; each thought has a line."""
+    """The question if a replacement is on hold: what happened, the way out, and what stays.
+
+    Each thought and each command has a line.
+    """
     thoughts = [why, "when that is repaired, resolve retry"]
     if refusals:
         thoughts = [text for check in refusals for text in (check.evidence, _while_held(check.way_out))]
-    return "\n".join([*"; ".join(thoughts).split("; "), f"meanwhile {stays}"])
+    return "\n".join([*(line for text in thoughts for line in lines_of(text)), f"meanwhile {stays}"])
 
 
 def _while_held(way_out: str) -> str:

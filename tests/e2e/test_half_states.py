@@ -20,7 +20,7 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import pod_on, refused, said_of
 from tests.support.preflight_in_lab import looking
 from tests.support.scene import NAMESPACE, REAL, as_before, replaced, scene_of
-from tests.support.way_out import commands_in
+from tests.support.way_out import carry_out, commands_in
 
 pytestmark = [pytest.mark.needs("minutes", "namespaces")]
 FAILED = "kube-etcd-1"
@@ -115,7 +115,7 @@ async def another_initial_cluster(look):
     assert "--initial-cluster" in refused(plan)
     assert "lacks https://kube-etcd-2.kube-etcd:2380" in said_of(plan, "--initial-cluster")[1]
     whole = ",".join(f"kube-etcd-{n}=https://kube-etcd-{n}.kube-etcd:2380" for n in range(3))
-    assert way_out(plan, "--initial-cluster").endswith(f"--initial-cluster={whole}")
+    assert way_out(plan, "--initial-cluster").startswith(f"set --initial-cluster={whole}: ")
 
 
 async def no_peer_url_in_the_template(look):
@@ -156,7 +156,7 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kin
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.needs("time", "kubectl")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
     async with scene_of(LabOptions(members=5, shapes=("on-delete",)), tmp_path) as scene:
@@ -168,7 +168,7 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
         for failed in ("kube-etcd-1", "kube-etcd-3"):
             refusal = await scene.result(await scene.start(failed_replica=failed))
             assert [check.name for check in refusal.plan.refusals] == ["--initial-cluster"], refusal.reason
-            await set_initial_cluster(scene, way_out(refusal.plan, "--initial-cluster"))
+            await carry_out(refusal.plan, "--initial-cluster", scene.lab.kubeconfig, tmp_path)
             result = await scene.result(await scene.start(failed_replica=failed))
             assert result.outcome == "replaced", result.reason
         report = await scene.judgement()
@@ -176,17 +176,6 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     assert report.judgement.lost_writes == 0
     assert report.judgement.restarted == ["kube-etcd-1"], "the first that failed, by itself"
     assert [member.healthy for member in report.members] == [True] * 5
-
-
-async def set_initial_cluster(scene, way_out):
-    """Make the edit that a way out asks for."""
-    flag = "--initial-cluster="
-    found = await scene.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
-    words = found["spec"]["template"]["spec"]["containers"][0]["args"]
-    (number,) = [number for number, word in enumerate(words) if word.startswith(flag)]
-    value = flag + way_out.rpartition(flag)[2]
-    edit = {"op": "replace", "path": f"/spec/template/spec/containers/0/args/{number}", "value": value}
-    await scene.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [edit])
 
 
 @pytest.mark.needs("kubectl")
@@ -203,14 +192,14 @@ async def test_a_pod_that_cannot_be_created_is_what_a_hold_names(tmp_path, kuber
         await deny(admin, "tonight", "CREATE", "pods", but=others, message=message)
         await until_said(scene.cluster, message)
         handle = await scene.start(limits={"rejoin": "PT5S"})
-        _, what_happened, _, way_out, _ = await why_held(scene, handle)
+        _, what_happened, _, _, way_out, _ = await why_held(scene, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert way_out == "when that is repaired, resolve retry"
 
         await remove(scene.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        what_happened, try_again, way_out, _ = await why_held(scene, handle)
+        what_happened, _, try_again, way_out, _ = await why_held(scene, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert way_out == "then resolve retry"

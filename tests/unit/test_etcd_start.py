@@ -44,7 +44,10 @@ async def look(
     state = PreflightState(tools, ReplacementRequest(user_cluster="user-cluster-1"), Findings())
     state.container = "kube-etcd"
     template = {"containers": [{"name": "kube-etcd", **container}], **spec}
-    state.stateful_set = {"spec": {"template": {"spec": template}}}
+    state.stateful_set = {
+        "metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"},
+        "spec": {"template": {"spec": template}},
+    }
     if pod is not None:
         state.pods = {
             "kube-etcd-0": {"spec": {"containers": [{"name": "kube-etcd", **pod}]}, "status": RUNNING}
@@ -56,9 +59,9 @@ async def look(
     return {check.name: check for check in state.findings.checks}
 
 
-def operations(way_out: str) -> Any:
-    """The patch of the command in a way out, read as a shell would."""
-    words = shlex.split(re.split(r"; then", way_out[way_out.index("kubectl") :])[0])
+def operations(check: Check) -> Any:
+    """The patch of the last command of a way out, read as a shell would."""
+    words = shlex.split(check.commands[-1])
     return json.loads(words[words.index("-p") + 1])
 
 
@@ -75,7 +78,7 @@ async def test_an_option_that_is_a_flag_and_a_variable() -> None:
     check = (await look({"args": [STATE], "env": env}))["etcd options"]
     assert check.verdict is Verdict.REFUSE
     assert f"--initial-cluster-state in its command line and {VARIABLE} in its env" in check.evidence
-    strategy, test, removal = operations(check.way_out)
+    strategy, test, removal = operations(check)
     assert test["value"] == VARIABLE
     assert strategy["value"] == {"type": "OnDelete"}
     assert removal == {"op": "remove", "path": "/spec/template/spec/containers/0/env/1"}
@@ -89,7 +92,7 @@ async def test_several_variables_are_removed_from_the_last_to_the_first() -> Non
         {"name": VARIABLE, "value": "new"},
     ]
     check = (await look({"args": [STATE, "--name=a"], "env": env}))["etcd options"]
-    removed = [each["path"][-5:] for each in operations(check.way_out) if each["op"] == "remove"]
+    removed = [each["path"][-5:] for each in operations(check) if each["op"] == "remove"]
     assert removed == ["env/2", "env/0"]
 
 
@@ -100,7 +103,17 @@ async def test_an_option_that_is_a_flag_and_in_a_config_map() -> None:
     assert check.verdict is Verdict.REFUSE
     assert f"{VARIABLE} in ConfigMap settings" in check.evidence
     assert "patch configmap settings" in check.way_out
-    assert operations(check.way_out) == [{"op": "remove", "path": "/data/INITIAL_CLUSTER_STATE"}]
+    assert operations(check) == {"data": {"INITIAL_CLUSTER_STATE": None}}
+    assert "OnDelete" in check.commands[0]
+
+
+async def test_a_variable_on_which_a_running_member_relies_stays_in_its_config_map() -> None:
+    """Without the variable, that member would start in another directory after a restart of its container."""
+    running = {"envFrom": [{"configMapRef": {"name": "settings"}}]}
+    data = {"settings": {"ETCD_DATA_DIR": "/var/lib/etcd"}}
+    check = (await look({**running, "args": ["--data-dir=/var/lib/etcd"]}, data, pod=running))["etcd options"]
+    assert check.way_out.startswith("remove --data-dir from the command line")
+    assert not any("configmap" in command for command in check.commands)
 
 
 async def test_what_would_make_a_member_a_cluster_of_its_own_is_found_in_a_config_map() -> None:
@@ -115,7 +128,8 @@ async def test_what_would_make_a_member_a_cluster_of_its_own_is_found_in_a_confi
         check = found["--force-new-cluster"]
         assert check.verdict is Verdict.REFUSE
         assert f"ConfigMap {name} has it" in check.evidence
-        assert f"edit configmap {name}" in check.way_out
+        assert f"configmap {name}" in check.commands[-1]
+    assert operations(by_variable["--force-new-cluster"]) == {"data": {"ETCD_FORCE_NEW_CLUSTER": "false"}}
     assert by_file["etcd options"].verdict is Verdict.OK
 
 
@@ -153,7 +167,7 @@ async def test_force_new_cluster_is_refused_with_the_patch_that_removes_it(
     check = (await look(container))["--force-new-cluster"]
     assert check.verdict is Verdict.REFUSE
     operation["path"] = f"/spec/template/spec/containers/0/{operation['path']}"
-    strategy, test, changed = operations(check.way_out)
+    strategy, test, changed = operations(check)
     assert (strategy["op"], test["op"], changed) == ("replace", "test", operation)
 
 
@@ -175,14 +189,14 @@ async def test_an_init_container_that_changes_members() -> None:
     check = (await look({"args": [STATE]}, initContainers=init))["membership"]
     assert check.verdict is Verdict.REFUSE
     assert "init container rejoin runs `member remove`" in check.evidence
-    assert operations(check.way_out)[1]["path"] == "/spec/template/spec/initContainers/1"
+    assert operations(check)[1]["path"] == "/spec/template/spec/initContainers/1"
 
 
 async def test_a_hook_and_a_script_that_change_members() -> None:
     hook = {"preStop": {"exec": {"command": ["sh", "-c", REJOIN]}}}
     check = (await look({"args": [STATE], "lifecycle": hook}))["membership"]
     assert "the preStop hook of container kube-etcd runs `member remove`" in check.evidence
-    assert operations(check.way_out)[1]["path"] == "/spec/template/spec/containers/0/lifecycle/preStop"
+    assert operations(check)[1]["path"] == "/spec/template/spec/containers/0/lifecycle/preStop"
     check = (await look({"command": ["sh", "-c", f"{REJOIN}; exec etcd {STATE}"]}))["membership"]
     assert check.verdict is Verdict.REFUSE
     assert "kubectl -n user-cluster-1 edit statefulset kube-etcd" in check.way_out

@@ -548,7 +548,8 @@ async def test_an_initial_cluster_that_differs_from_the_member_list_is_refused()
     state = looks_at(ScriptedEtcd())
     (container,) = state.stateful_set["spec"]["template"]["spec"]["containers"]
     container["args"] = ["--initial-cluster=kube-etcd-0=https://kube-etcd-0:2380"]
+    state.stateful_set["metadata"]["namespace"] = state.namespace
     await carry_out(state)
     (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
     assert check.name == "--initial-cluster"
-    assert check.way_out.endswith(f"--initial-cluster={INITIAL}")
+    assert f'"value":"--initial-cluster={INITIAL}"' in check.commands[0]

@@ -37,4 +37,4 @@ def test_only_a_container_that_was_restarted_has_a_previous_log() -> None:
     (check,) = state.findings.checks
     assert check.verdict is Verdict.WARN
     assert "logs kube-etcd-0 -c etcd;" in check.way_out
-    assert "logs kube-etcd-2 -c etcd --previous)" in check.way_out
+    assert "logs kube-etcd-2 -c etcd --previous;" in check.way_out

@@ -1,17 +1,48 @@
 """Why a step failed: what Temporal says of a time that is over tells nobody what to do."""
 
 import pytest
-from temporalio.exceptions import TimeoutError
+from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
 from workflows.engine.errors import reason_of
 
-OVER = "activity ScheduleToClose timeout"
 BLOCKED = "0 of 1 pods gone; tenant/api-0 blocked: the disruption budget api needs 1 healthy pods"
 
 
+def time_out(kind, *heartbeat, cause=None):
+    error = TimeoutError(f"activity {kind.name} timeout", type=kind, last_heartbeat_details=heartbeat)
+    error.__cause__ = cause
+    return error
+
+
+@pytest.mark.parametrize("kind", [TimeoutType.START_TO_CLOSE, TimeoutType.SCHEDULE_TO_CLOSE])
 @pytest.mark.parametrize(
     ("heartbeat", "reason"),
-    [([BLOCKED], f"{OVER}; its last report: {BLOCKED}"), (["drain_node"], OVER), ([], OVER)],
+    [
+        ([BLOCKED], f"the step ran out of time; its last report: {BLOCKED}"),
+        (["drain_node"], "the step ran out of time; its last report: waiting to drain node"),
+        ([], "the step ran out of time while it waited for a worker: check that one runs"),
+    ],
 )
-def test_it_says_what_was_waited_for_when_the_time_was_over(heartbeat, reason):
-    assert reason_of(TimeoutError(OVER, type=None, last_heartbeat_details=heartbeat)) == reason
+def test_a_time_out_says_what_the_step_waited_for(kind, heartbeat, reason):
+    assert reason_of(time_out(kind, *heartbeat)) == reason
+
+
+def test_a_missing_heartbeat_is_blamed_on_the_worker():
+    assert reason_of(time_out(TimeoutType.HEARTBEAT, BLOCKED)).startswith("the worker stopped reporting")
+
+
+@pytest.mark.parametrize("earlier", list(TimeoutType))
+@pytest.mark.parametrize("last", list(TimeoutType))
+def test_no_time_out_is_reported_in_the_words_of_temporal(earlier, last):
+    reason = reason_of(time_out(last, BLOCKED, cause=time_out(earlier, BLOCKED)))
+    assert BLOCKED in reason
+    assert "timeout" not in reason
+
+
+def test_the_error_of_an_earlier_attempt_is_kept():
+    error = time_out(TimeoutType.SCHEDULE_TO_CLOSE, cause=ApplicationError("the image cannot be pulled"))
+    assert reason_of(error) == "the step ran out of time; the attempt before: the image cannot be pulled"
+
+
+def test_a_time_limit_of_the_step_itself_has_words():
+    assert reason_of(ApplicationError("", type="TimeoutError")) == "an answer did not come in time"

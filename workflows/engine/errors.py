@@ -1,6 +1,6 @@
 """How a step ends a replacement's way forward: a stop, or a failure that no retry mends."""
 
-from temporalio.exceptions import TimeoutError
+from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
 
 class Stopped(Exception):
@@ -40,13 +40,26 @@ class StepFailed(Exception):
 def reason_of(error: BaseException) -> str:
     """Return why a step failed.
 
-    If its time is over, also what it waited for and why an earlier attempt had failed: they say what to do.
+    Temporal's words for a time-out tell nobody what to do. What the step waited for does, and why an earlier attempt
+    had failed.
     """
-    reason: str = getattr(error, "message", None) or str(error)
     if not isinstance(error, TimeoutError):
-        return reason
-    # Before a step reports anything, its heartbeat is its name.
-    reports = [each for each in error.last_heartbeat_details if " " in str(each)]
-    reported = f"; its last report: {reports[-1]}" if reports else ""
-    earlier = f"; the attempt before: {reason_of(error.cause)}" if error.cause else ""
-    return reason + reported + earlier
+        message: str = getattr(error, "message", None) or ""
+        if not message and isinstance(error, ApplicationError) and error.type == "TimeoutError":
+            return "an answer did not come in time"
+        return message or str(error)
+    reason = _time_out(error)
+    earlier = reason_of(error.cause) if error.cause else reason
+    return reason if earlier == reason else f"{reason}; the attempt before: {earlier}"
+
+
+def _time_out(error: TimeoutError) -> str:
+    report = str(error.last_heartbeat_details[-1]) if error.last_heartbeat_details else ""
+    if " " not in report:  # before a step reports anything, its heartbeat is its name
+        report = report and f"waiting to {report.replace('_', ' ')}"
+    last = f"; its last report: {report}" if report else ""
+    if error.type is TimeoutType.HEARTBEAT:
+        return f"the worker stopped reporting, so it has ended, hangs or cannot reach Temporal{last}"
+    if report or error.cause:
+        return f"the step ran out of time{last}"
+    return "the step ran out of time while it waited for a worker: check that one runs"

@@ -88,6 +88,7 @@ class Report:
             choices=question.choices if question else [],
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
+            diagnosis=self.plan.diagnosis if self.plan else None,
             verdicts=self.plan.checks if self.plan else [],
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],

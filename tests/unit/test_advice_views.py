@@ -1,0 +1,86 @@
+"""How advice and a diagnosis are shown: each command can be pasted, and a quoted log stays text."""
+
+import io
+from datetime import UTC, datetime
+
+import pytest
+from markdown_it import MarkdownIt
+from rich.console import Console
+
+from replace_etcd.cli.plan_view import print_advice, print_plan, print_plan_to_approve
+from replace_etcd.models.advice_text import lines_of, way_out_of
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Check, Plan, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.result import Progress, one_line
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.temporal.details import details, held
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+COMMANDS = [
+    """kubectl -n a patch statefulset kube-etcd -p '{"command":["sh","-c","cd /; exec etcd [b] :smile: | tee"]}'""",
+    'kubectl -n a rollout undo statefulset kube-etcd --to-revision="$(true; echo 1)"',
+]
+WAY_OUT = WayOut(sentence="change etcd's script", commands=COMMANDS, afterwards="then start again")
+CHECK = Check.of("script", Verdict.REFUSE, "it is wrong; so is its flag", WAY_OUT)
+LOG = ["\x1b[2J[red]panic[/red]", "```", "<img src=x> [here](https://example.test) *now*"]
+DIAGNOSIS = EtcdDiagnosis(
+    cure=Cure.REPLACE,
+    summary=f"kube-etcd-1 crashes (`walpb: crc mismatch`): {' '.join(LOG)}",
+    failed=[MemberDiagnosis(pod="kube-etcd-1", cause=Cause.UNKNOWN_ERROR, finding="crashes", log=LOG)],
+)
+PLAN = Plan(diagnosis=DIAGNOSIS, checks=[CHECK], actions=[], made_at=NOW)
+TO_APPROVE = Progress(
+    phase=Phase.WAITING_FOR_APPROVAL,
+    waiting_for="approval",
+    deadline=NOW,
+    diagnosis=DIAGNOSIS,
+    verdicts=[CHECK],
+)
+
+
+def printed(show, shown, *, terminal=False):
+    file = io.StringIO()
+    show(Console(file=file, width=50, force_terminal=terminal, color_system=None), shown)
+    return [line.strip() for line in file.getvalue().strip().splitlines()]
+
+
+def test_a_check_gives_its_way_out_back():
+    assert way_out_of(CHECK) == WAY_OUT
+
+
+@pytest.mark.parametrize(("why", "refusals"), [(f"it is wrong; {WAY_OUT}", []), ("", [CHECK])])
+def test_a_hold_has_each_command_on_a_line_of_its_own(why, refusals):
+    lines = held(why, refusals, "the member is removed").splitlines()
+    start = lines.index("change etcd's script:")
+    assert lines[start + 1 : start + 3] == COMMANDS
+
+
+def test_the_lines_of_a_way_out_are_joined_to_the_same_text():
+    assert one_line("\n".join(lines_of(str(WAY_OUT)))) == str(WAY_OUT)
+
+
+@pytest.mark.parametrize("terminal", [False, True])
+@pytest.mark.parametrize(("show", "shown"), [(print_plan, PLAN), (print_plan_to_approve, TO_APPROVE)])
+def test_a_plan_leads_with_the_diagnosis_and_wraps_no_command(show, shown, terminal):
+    lines = printed(show, shown, terminal=terminal)
+    assert lines[0].startswith("kube-etcd-1 crashes (`walpb: crc mismatch`)")
+    assert lines[2:5] == ["| \\x1b[2J[red]panic[/red]", *(f"| {line}" for line in LOG[1:])]
+    assert lines[-4:] == ["script: change etcd's script:", *COMMANDS, "then start again"]
+    assert "\x1b" not in "".join(lines)
+
+
+def test_what_is_left_has_its_commands_on_lines_of_their_own():
+    assert printed(print_advice, str(WAY_OUT))[1:3] == COMMANDS
+
+
+def test_the_page_leads_with_the_diagnosis_and_renders_no_log_as_markup():
+    progress = TO_APPROVE.model_copy(update={"reason": held(f"{LOG[2]}; {WAY_OUT}", [], "nothing stays")})
+    page = details("replace-etcd.a", ReplacementRequest(user_cluster="a"), PLAN, progress)
+    assert page.splitlines()[2].startswith("kube-etcd-1 crashes (`walpb: crc mismatch`)")
+    tokens = MarkdownIt().enable("table").parse(page)
+    blocks = [token.content.splitlines() for token in tokens if token.type == "fence"]
+    assert blocks == [["\\x1b[2J[red]panic[/red]", *LOG[1:]], COMMANDS[:1], COMMANDS[1:], COMMANDS]
+    kinds = {child.type for token in tokens for child in token.children or []}
+    assert not kinds & {"html_inline", "link_open", "image", "em_open"}
