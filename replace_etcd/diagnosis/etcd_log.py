@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import takewhile
 
 from replace_etcd.diagnosis import etcd_messages as messages
 from replace_etcd.diagnosis.etcd_messages import Message, Trouble
@@ -17,6 +18,8 @@ TAIL_LINES = 3000
 """How many lines to ask for. After a fault Go prints the stack of every goroutine, below the line that matters."""
 
 _WIDTH = 200
+_DAMAGE = (Trouble.DAMAGED_LOG, Trouble.DAMAGED_DATABASE)
+_CURRENT_ENTRIES = 300
 _SHUTDOWN_ENTRIES = 200
 """A process that logs more entries than this after a fatal line has survived that line."""
 
@@ -33,14 +36,14 @@ _PACKAGES = re.compile(
     r"(?:^|/)(?:etcdmain|embed|etcdserver|rafthttp|raft|membership|mvcc|backend|wal|snap|storage|schema|flags"
     r"|netutil|v3rpc|txn|apply|osutil|auth|api)\b|/(?:raft|log|node)\.go"
 )
-_CRASH = re.compile(r"(?:panic|fatal error|runtime(?:/cgo)?): ")
-_GOROUTINE = re.compile(r"goroutine \d+ |runtime stack:")
-_FRAME = re.compile(
-    r"\s|created by |\.\.\.|goroutine \d+ |runtime stack:|-----$|[a-z0-9]{2,6} +0x[0-9a-f]+$"
-    r"|(?:panic|main\.main|runtime\.\w+|[\w.-]+/[^\s(]+|[\w/.-]+\.(?=[\w(*).]*\()\w*)(?:\(.*)?$"
+_USAGE_OR_FRAME = re.compile(r"^(?:  etcd \[flags\]|go\.etcd\.io/)", re.MULTILINE)
+_CRASH = re.compile(
+    r"(?:panic|fatal error|runtime(?:/cgo)?|flag provided but not defined|flag needs an argument|bad flag syntax): "
+    r'|invalid (?:boolean )?value "'
 )
-_FLAG_ERROR = re.compile(
-    r"flag provided but not defined: |flag needs an argument: |bad flag syntax: |invalid (?:boolean )?value \""
+_AFTER_CRASH = re.compile(r"goroutine \d+ |runtime stack:|Usage:$")
+_FRAME = re.compile(
+    r"\t|created by |main\.main\b|runtime\.\w|panic\(|[a-z0-9]{2,6} +0x[0-9a-f]+$|[a-z.]{3,40}/[\w./@-]{1,200}\.[\w(]"
 )
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 
@@ -63,6 +66,7 @@ class _Entry:
     """Empty for a line that no logger wrote: that of an entrypoint script, or of Go's runtime."""
     error: str = ""
     source: str = ""
+    member_id: str = ""
     stack: list[str] = field(default_factory=list)
     """The frames of the goroutine that crashed."""
     crash: bool = False
@@ -88,18 +92,21 @@ def read_log(text: str) -> LogFinding | None:
     finding = _match(messages.FATAL, ending, fatal=True)
     if finding and finding.trouble is Trouble.PEERS_UNREACHABLE:
         return _match(messages.PEER_CAUSES, _beginning(before, messages.PEER_WARNINGS), fatal=True) or finding
-    if finding is None or finding.trouble in _DAMAGE:
-        warnings = _beginning(before, messages.STORAGE_WARNINGS)
-        return _match(messages.STORAGE_CAUSES, warnings, fatal=True) or finding
-    return finding
+    if finding and finding.trouble not in _DAMAGE:
+        return finding
+    causes = messages.STORAGE_CAUSES + (messages.SNAPSHOT_DAMAGE if finding else ())
+    if cause := _match(causes, _beginning(before, messages.STORAGE_WARNINGS), fatal=True):
+        return cause
+    if any(words in ending[0].text for words in messages.CONSEQUENCES) and not _beginning(
+        before, messages.STARTS
+    ):
+        return None
+    return finding or _log_without_identity(before)
 
 
 def is_etcd_log(text: str) -> bool:
     """Whether etcd itself started, and not only an entrypoint script or the container runtime."""
-    return "\n  etcd [flags]" in text or any(
-        _PACKAGES.search(entry.source) or any(frame.startswith("go.etcd.io/") for frame in entry.stack)
-        for entry in _parse(text)
-    )
+    return bool(_USAGE_OR_FRAME.search(text)) or any(_PACKAGES.search(entry.source) for entry in _parse(text))
 
 
 def last_error(text: str) -> str | None:
@@ -121,9 +128,6 @@ def last_lines(text: str, count: int = 5) -> list[str]:
     return lines[::-1]
 
 
-_DAMAGE = (Trouble.DAMAGED_LOG, Trouble.DAMAGED_DATABASE, Trouble.DAMAGED_SNAPSHOT)
-
-
 def _split_at_end(entries: list[_Entry]) -> tuple[list[_Entry], list[_Entry]]:
     """Return the last process's entries before its end, and the entries with which it ended."""
     starts = [
@@ -136,11 +140,18 @@ def _split_at_end(entries: list[_Entry]) -> tuple[list[_Entry], list[_Entry]]:
     return (entries[: ends[0]], [entries[i] for i in ends]) if ends else (entries, [])
 
 
+def _log_without_identity(entries: list[_Entry]) -> LogFinding | None:
+    """etcd 3.7 reads a log without its first records as that of member 0, and then crashes on a nil pointer."""
+    if any(entry.member_id == "0" for entry in _beginning(entries, [messages.RESTART])):
+        return LogFinding(Trouble.DAMAGED_LOG, f"{messages.RESTART}: local-member-id 0", fatal=True)
+    return None
+
+
 def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
     """Find the most specific trouble among the warnings that are still current."""
     logged = [entry for entry in entries if entry.level]
     recoveries = [i for i, entry in enumerate(logged) if _begins(entry, messages.RECOVERIES)]
-    current = logged[recoveries[-1] + 1 if recoveries else 0 :][-_SHUTDOWN_ENTRIES:]
+    current = logged[recoveries[-1] + 1 if recoveries else 0 :][-_CURRENT_ENTRIES:]
     peers = _beginning(current, messages.PEER_WARNINGS)
     if finding := _match(messages.PEER_CAUSES, peers, fatal=False):
         return finding
@@ -149,6 +160,9 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
         candidates = current[-2:] if message.trouble is Trouble.DATA_LOCKED else current
         if found := _beginning(candidates, [message.phrase]):
             return LogFinding(message.trouble, _shorten(found[-1].message), fatal=False)
+    certificates = [cause for cause in messages.PEER_CAUSES if cause.trouble is Trouble.CERTIFICATE]
+    if finding := _match(certificates, _beginning(current, messages.PEER_REJECTIONS), fatal=False):
+        return finding
     if peers:
         return LogFinding(Trouble.PEERS_UNREACHABLE, _shorten(peers[-1].error or peers[-1].text), fatal=False)
     if drifts := _beginning(current, messages.CLOCK_WARNINGS):
@@ -191,35 +205,35 @@ def _shorten(text: str) -> str:
 
 
 def _parse(text: str) -> list[_Entry]:
-    entries: list[_Entry] = []
-    crash: _Entry | None = None
-    stacks = 0
-    in_usage = False
     # Not splitlines(): that also splits at characters which a key may contain unescaped.
-    for number, raw in enumerate(text.split("\n")):
-        line = raw.rstrip()
-        if not line:
-            continue
+    lines = [line for raw in text.split("\n") if (line := raw.rstrip())]
+    if lines and lines[0].endswith("}") and not _logged(lines[0]):
+        del lines[0]  # the rest of a line that began before the tail
+    entries: list[_Entry] = []
+    plain: list[str] = []
+    for line in lines:
         if entry := _logged(line):
-            entries.append(entry)
-        elif line == "Usage:" or in_usage:
-            if not in_usage and entries and _FLAG_ERROR.match(entries[-1].text):
-                entries[-1].crash = True
-            in_usage = True
-        elif _CRASH.match(line):
-            # The first line may be the rest of a longer one: it is a crash only if a stack follows directly.
-            crash, stacks = _Entry(line, crash=number > 0), 0
-            entries.append(crash)
-        elif crash and line.startswith("[signal "):
-            crash.error = line.strip("[]")
-        elif _GOROUTINE.match(line):
-            stacks += 1
-            if crash and crash is entries[-1]:
-                crash.crash = True
-        elif not _FRAME.match(line[:400]):
+            entries += [*_unlogged(plain), entry]
+            plain = []
+        else:
+            plain.append(line)
+    return entries + _unlogged(plain)
+
+
+def _unlogged(lines: list[str]) -> list[_Entry]:
+    """Parse consecutive lines that no logger wrote. An error is a crash only if a stack or the usage follows."""
+    end = next((i for i, line in enumerate(lines) if _AFTER_CRASH.match(line)), len(lines))
+    stack = list(takewhile(lambda line: not _AFTER_CRASH.match(line), lines[end + 1 :]))
+    entries: list[_Entry] = []
+    for line in lines[:end]:
+        if entries and line.startswith("[signal "):
+            entries[-1].error = line.strip("[]")
+        elif end < len(lines) and _CRASH.match(line):
+            entries.append(_Entry(line, crash=True))
+        elif not _FRAME.match(line):
             entries.append(_Entry(line))
-        elif crash and stacks == 1:
-            crash.stack.append(line)
+    if entries and entries[-1].crash:
+        entries[-1].stack = stack
     return entries
 
 
@@ -227,17 +241,21 @@ def _logged(line: str) -> _Entry | None:
     """Parse a line of one of etcd's loggers."""
     if line.startswith("{"):
         fields = _json_strings(line)
-        if "level" not in fields or "msg" not in fields:
-            return None
-        return _Entry(fields["msg"], fields["level"], fields.get("error", ""), fields.get("caller", ""))
+        return _zap_entry(fields) if "level" in fields and "msg" in fields else None
     if match := _ZAP_CONSOLE.match(line):
         message, _, rest = match["rest"].partition("\t")
-        return _Entry(message, match["level"].lower(), _json_strings(rest).get("error", ""), match["source"])
+        columns = {"msg": message, "level": match["level"].lower(), "caller": match["source"]}
+        return _zap_entry(_json_strings(rest) | columns)
     if match := _CAPNSLOG.match(line):
         return _Entry(match["rest"], _CAPNSLOG_LEVELS.get(match["level"], "debug"), source=match["source"])
     if match := _RAFT.match(line):
         return _Entry(match["rest"], (match["level"] or "panic").lower(), source="raft")
     return None
+
+
+def _zap_entry(fields: dict[str, str]) -> _Entry:
+    error, source, member_id = (fields.get(name, "") for name in ("error", "caller", "local-member-id"))
+    return _Entry(fields["msg"], fields["level"], error, source, member_id)
 
 
 def _json_strings(text: str) -> dict[str, str]:

@@ -121,7 +121,13 @@ PEER_CAUSES = (
         "transport: certificate serial %x revoked",
         "client certificate authentication failed",
     ),
-    *_system(Trouble.NAME_RESOLUTION, "no such host", "server misbehaving", "lookup %s on "),
+    *_system(
+        Trouble.NAME_RESOLUTION,
+        "no such host",
+        "server misbehaving",
+        "no suitable address found",
+        "lookup %s on ",
+    ),
     *_system(
         Trouble.CONFIGURATION,
         "tls: first record does not look like a TLS handshake",
@@ -129,6 +135,11 @@ PEER_CAUSES = (
     ),
 )
 """Reasons for which a connection between members fails."""
+
+SNAPSHOT_DAMAGE = _etcd(
+    Trouble.DAMAGED_SNAPSHOT, "snap: crc mismatch", "snap: empty snapshot", "corrupted snapshot file"
+)
+"""etcd skips a damaged snapshot file with a warning, and ends only if its log no longer reaches back far enough."""
 
 _ENVIRONMENT = (
     *_system(
@@ -139,6 +150,7 @@ _ENVIRONMENT = (
         within=_CERTIFICATE_FILES,
     ),
     *STORAGE_CAUSES,
+    *_etcd(Trouble.PERMISSION, "error listing data dir"),  # 3.4 leaves out the cause
     *_etcd(Trouble.RESOURCE_LIMIT, "of etcd process is too low"),
     *_etcd(Trouble.DATA_LOCKED, "fileutil: file already locked"),
     *_system(
@@ -158,17 +170,13 @@ _ENVIRONMENT = (
         "could not get certs",
     ),
     *_etcd(Trouble.NAME_RESOLUTION, "failed to resolve %q (", "couldn't resolve during SRV discovery"),
-    *_etcd(
-        Trouble.PEERS_UNREACHABLE,
-        "cannot fetch cluster info from peer urls",
-    ),
+    *_etcd(Trouble.PEERS_UNREACHABLE, "cannot fetch cluster info from peer urls"),
     *_etcd(
         Trouble.VERSION,
         "incompatible with current running cluster",
         "invalid downgrade; ",
         "cluster cannot be downgraded",
         "version %q is not supported",
-        "unsupported storage version",
         "changing major storage version is not supported",
         "cannot downgrade storage",
         "illegal v2store content",
@@ -214,7 +222,7 @@ _ENVIRONMENT = (
 
 _DATA = (
     *_etcd(Trouble.REMOVED, "the member has been permanently removed from the cluster"),
-    *_etcd(Trouble.DATA_DIFFERS, "found data inconsistency with peers", "'s hash %d != %s's hash %d"),
+    *_etcd(Trouble.DATA_DIFFERS, "found data inconsistency with peers"),
     *_etcd(
         Trouble.DATA_LOST,
         "member %s has already been bootstrapped",
@@ -233,6 +241,7 @@ _DATA = (
         "wal: slice bounds out of range",
         "max entry size limit exceeded",
         "unexpected block type %d",
+        "cannot use none as id",  # the first records, with the member's ID, are gone
         "state.commit %d is out of range [%d, %d]",
         "missing log entry [last: %d, append at: %d]",
         "entry %d conflict with committed entry",
@@ -266,7 +275,6 @@ _DATA = (
         "lease ID must be 8-byte",
         "failed to unmarshal lease proto item",
         "couldn't read members from backend",
-        "annot unmarshal confState json retrieved from the backend",
     ),
     *_etcd(
         Trouble.DAMAGED_DATABASE,
@@ -284,11 +292,7 @@ _DATA = (
         "slice bounds out of range",
         within=_BBOLT_AT_START,
     ),
-    *_etcd(
-        Trouble.DAMAGED_SNAPSHOT,
-        "snap: crc mismatch",
-        "snap: empty snapshot",
-    ),
+    *SNAPSHOT_DAMAGE,
 )
 
 FATAL = (*_ENVIRONMENT, *_DATA)
@@ -303,6 +307,8 @@ EXITS = (
 """etcd ends after a message or an error that begins like this, although the level is only warning or error."""
 
 STORAGE_WARNINGS = (
+    "failed to preallocate space when creating a new WAL",
+    "failed to allocate space when creating new wal file",
     "failed to create backup file",
     "failed to copy",
     "failed to truncate",
@@ -312,8 +318,12 @@ STORAGE_WARNINGS = (
     "could not repair",
     "failed to read a snap file",
     "cannot read file",
+    "corrupted snapshot file",
 )
 """How the warnings begin whose cause etcd leaves out of its fatal line, which then reads like damage."""
+
+CONSEQUENCES = ("wal: file not found", "failed to repair WAL")
+"""Fatal lines that may follow from such a warning: they show damage only in a log that is read from its start."""
 
 PEER_WARNINGS = (
     "prober detected unhealthy status",
@@ -325,9 +335,11 @@ PEER_WARNINGS = (
     "failed to get cluster response",
     "could not get cluster response",
     "failed to resolve URL Host",
-    "failed resolving host",
 )
 """How the warnings begin with which a member reports a failed connection to a peer."""
+
+PEER_REJECTIONS = ("rejected connection on peer endpoint",)
+"""Early releases log only "rejected connection", which may as well be about a client."""
 
 RUNNING = (
     *_etcd(
@@ -355,14 +367,17 @@ RUNNING = (
         "found hash mismatch",
         "same compact revision then hashes must match",
         "Detected compaction hash mismatch",
+        "mismatched hashes %d and %d for revision %d",
     ),
 )
 """How the lines begin with which a running member reports trouble. A healthy member logs most of them about a peer."""
 
 CLOCK_WARNINGS = ("prober found high clock drift", "the clock difference against peer")
 
-STARTS = ("Running: ", "etcd Version: ")
-"""The first message of a process. An entrypoint script may start etcd more than once in one container."""
+STARTS = ("Running: ", "etcd Version: ", "configuring peer listeners")
+"""The first messages of a process. An entrypoint script may start etcd more than once in one container."""
+
+RESTART = "restarting local member"
 
 RECOVERIES = ("ready to serve client requests", "published local member", "raft.node: %x elected leader")
 """After one of these messages, earlier warnings about peers are out of date."""

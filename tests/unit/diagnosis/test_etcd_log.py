@@ -1,0 +1,273 @@
+"""The reading of etcd's log, on logs that real members wrote (`capture_etcd_logs.py`) and on misleading text."""
+
+import json
+import lzma
+from pathlib import Path
+
+import pytest
+
+from lab.binaries import distributed_etcd_folder, etcd_assets
+from replace_etcd.diagnosis import etcd_messages as messages
+from replace_etcd.diagnosis.etcd_log import (
+    TAIL_LINES,
+    LogFinding,
+    is_etcd_log,
+    last_error,
+    last_lines,
+    read_log,
+)
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, Trouble
+
+LOGS = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))
+RELEASES = sorted(LOGS)
+
+# By the beginning of a scenario's name; the longest beginning counts.
+PROVOKED = {
+    "address": Trouble.ADDRESS,
+    "certificate": Trouble.CERTIFICATE,
+    "configuration file": Trouble.CONFIGURATION,
+    "console format, database": Trouble.DAMAGED_DATABASE,
+    "console format, read-only": Trouble.READ_ONLY_VOLUME,
+    "data differs": Trouble.DATA_DIFFERS,
+    # The initial check ends the member that starts, whichever of the two is wrong.
+    "data of a peer differs": Trouble.DATA_DIFFERS,
+    "data of the newest release": Trouble.VERSION,
+    "database": Trouble.DAMAGED_DATABASE,
+    "flag": Trouble.CONFIGURATION,
+    "locked": Trouble.DATA_LOCKED,
+    "log": Trouble.DAMAGED_LOG,
+    "name": Trouble.NAME_RESOLUTION,
+    "other cluster": Trouble.OTHER_CLUSTER,
+    "peers unreachable": Trouble.PEERS_UNREACHABLE,
+    "permission": Trouble.PERMISSION,
+    # etcd takes a directory that it cannot list for an empty one, and logs nothing about it.
+    "permission on the log's directory, with peers": Trouble.DATA_LOST,
+    "read-only volume": Trouble.READ_ONLY_VOLUME,
+    "removed": Trouble.REMOVED,
+    "removed and wiped": Trouble.DATA_LOST,
+    "restored from an old copy": Trouble.DATA_LOST,
+    "snapshots": Trouble.DAMAGED_SNAPSHOT,
+    "too few file descriptors": Trouble.RESOURCE_LIMIT,
+    "too little": Trouble.OUT_OF_MEMORY,
+    "variable": Trouble.CONFIGURATION,
+    "volume": Trouble.VOLUME_FULL,
+    "wiped": Trouble.DATA_LOST,
+}
+# If etcd survives one of these, its only trouble is that the scenario has no peers.
+SURVIVABLE = ("log ", "snapshots ", "permission on the snapshot files", "data of the newest release")
+# Where a release says something other than what was provoked.
+EXCEPTIONS = {
+    ("3.4.", "console format"): Trouble.CONFIGURATION,  # it has no --log-format
+    ("3.5.", "console format"): Trouble.CONFIGURATION,
+    ("3.4.", "too little memory"): Trouble.RESOURCE_LIMIT,  # it cannot start a thread
+    ("3.4.23 with zap", "certificate expired"): Trouble.PEERS_UNREACHABLE,  # its first probe names no error
+}
+
+
+def zap(level, message, **fields):
+    return (
+        json.dumps({"level": level, "ts": 1, "caller": "etcdserver/server.go:1", "msg": message, **fields})
+        + "\n"
+    )
+
+
+def log(scenario, release=RELEASES[-1]):
+    return LOGS[release][scenario]["log"]
+
+
+def provoked(release, scenario):
+    if (release, scenario) == ("3.4.23 with zap", "permission on the log's directory"):
+        return None  # etcd crashes on a nil pointer while it reports the error
+    for (series, beginning), trouble in EXCEPTIONS.items():
+        if release.startswith(series) and scenario.startswith(beginning):
+            return trouble
+    if scenario.startswith(SURVIVABLE) and LOGS[release][scenario]["exit_code"] is None:
+        return Trouble.PEERS_UNREACHABLE
+    return PROVOKED[max((beginning for beginning in PROVOKED if scenario.startswith(beginning)), key=len)]
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_each_provoked_trouble_is_recognised_and_is_fatal_if_etcd_ended(release):
+    failures = {name: run for name, run in LOGS[release].items() if not name.startswith("healthy")}
+    findings = {name: read_log(run["log"]) for name, run in failures.items()}
+
+    assert {name: finding and (finding.trouble, finding.fatal) for name, finding in findings.items()} == {
+        name: (trouble := provoked(release, name)) and (trouble, run["exit_code"] is not None)
+        for name, run in failures.items()
+    }
+    assert all(0 < len(f.quote) <= 200 and f.quote.isprintable() for f in findings.values() if f)
+
+
+def test_every_release_was_recorded_in_every_scenario():
+    assert {release[:3] for release in RELEASES} == {"3.4", "3.5", "3.6", "3.7"}
+    assert len({frozenset(scenarios) for scenarios in LOGS.values()}) == 1
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_healthy_members_give_no_fatal_finding(release):
+    for scenario in (name for name in LOGS[release] if name.startswith("healthy")):
+        finding = read_log(log(scenario, release))
+        assert not (finding and finding.fatal), scenario
+        assert last_error(log(scenario, release)) is None, scenario
+    assert read_log(log("healthy, restarted", release)) is None
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_no_tail_of_a_log_about_intact_data_gives_a_fatal_verdict_on_the_data(release):
+    for scenario, run in LOGS[release].items():
+        if scenario.startswith("healthy") or provoked(release, scenario) not in CURED_BY_REPLACEMENT:
+            text = run["log"][-6000:]
+            for start in range(0, len(text), 997):
+                finding = read_log(text[start:])
+                assert not (finding and finding.fatal and finding.trouble in CURED_BY_REPLACEMENT), scenario
+
+
+def test_the_tail_reaches_past_twice_the_longest_stack_dump():
+    assert max(run["log"].count("\n") for runs in LOGS.values() for run in runs.values()) * 2 < TAIL_LINES
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_quote_is_etcds_decisive_words(release):
+    assert read_log(log("log with one changed byte", release)).quote == "walpb: crc mismatch"
+    assert "member/snap/db: permission denied" in read_log(log("permission on the database", release)).quote
+    assert last_error(log("flag unknown", release)) == "flag provided but not defined: -no-such-flag"
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_last_lines_end_with_the_error_and_show_no_stack_frame(release):
+    for scenario in ("database truncated", "database deleted", "wiped, state existing", "flag unknown"):
+        lines = last_lines(log(scenario, release))
+        assert last_error(log(scenario, release))[:60] in lines[-1]
+        assert len(lines) <= 5
+        assert not [line for line in lines if ".go:" in line or "goroutine" in line or len(line) > 200]
+    assert last_lines(log("healthy", release), 0) == []
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_etcds_own_logs_are_recognised(release):
+    # Without memory, Go's runtime ends before any code of etcd runs.
+    assert {name for name, run in LOGS[release].items() if not is_etcd_log(run["log"])} <= {
+        "too little memory"
+    }
+
+
+ENTRYPOINT = (
+    "\x1b[38;5;6metcd \x1b[38;5;5m09:14:02.11 \x1b[0m\x1b[38;5;2mINFO \x1b[0m"
+    " ==> Detected data from previous deployments\n"
+    '{"level":"warn","logger":"etcd-client","caller":"v3@v3.5.9/retry_interceptor.go:62","msg":"retrying of unary'
+    ' invoker failed","error":"rpc error: code = DeadlineExceeded desc = context deadline exceeded"}\n'
+    "chmod: changing permissions of '/bitnami/etcd/data': Operation not permitted\n"
+)
+
+
+@pytest.mark.parametrize("text", ["", ENTRYPOINT, "exec /usr/local/bin/etcd: exec format error\n"])
+def test_an_entrypoint_or_the_runtime_is_not_etcd(text):
+    assert (is_etcd_log(text), read_log(text), last_error(text)) == (False, None, None)
+
+
+def test_an_entrypoints_lines_are_shown_without_colours():
+    assert last_lines(ENTRYPOINT)[0] == "etcd 09:14:02.11 INFO ==> Detected data from previous deployments"
+
+
+def test_only_the_last_process_of_a_container_counts():
+    text = ENTRYPOINT + log("log with one changed byte") + log("address in use")
+    assert read_log(text).trouble is Trouble.ADDRESS
+    assert read_log(log("flag unknown") + log("healthy, restarted")) is None
+
+
+@pytest.mark.parametrize("phrase", [message.phrase for message in messages.FATAL][::7] + list(messages.EXITS))
+def test_a_phrase_in_a_key_is_no_finding(phrase):
+    key = f"x\u2028\npanic: {phrase}\n\ngoroutine 1 [running]:"
+    request = json.dumps(key, ensure_ascii=False)
+    as_json = zap("warn", "apply request took too long", request=key)
+    lines = (
+        as_json,
+        as_json[as_json.index("panic: ") :],
+        f"2026-01-01 10:00:00.000000 W | etcdserver: read-only range request {request} took too long\n",
+        f'2026-01-01T10:00:00.000Z\twarn\ttxn/util.go:93\tapply request took too long\t{{"request": {request}}}\n',
+    )
+    assert [read_log(line) for line in lines] == [None] * len(lines)
+
+
+@pytest.mark.parametrize(
+    ("error", "trouble"),
+    [
+        ("wal: file not found: input/output error", Trouble.DISK_ERROR),
+        ("walpb: crc mismatch: open 0.wal: too many open files", Trouble.RESOURCE_LIMIT),
+        ("snap: snapshot file doesn't exist (disk quota exceeded)", Trouble.VOLUME_FULL),
+    ],
+)
+def test_a_cause_of_the_operating_system_wins_over_damage(error, trouble):
+    assert read_log(zap("fatal", "discovery failed", error=error)) == LogFinding(trouble, error, fatal=True)
+
+
+def test_an_unknown_fatal_line_is_no_finding_whatever_was_logged_before():
+    text = log("other cluster") + zap("panic", "failed to open database", error="something new")
+    assert read_log(text) is None
+    assert last_error(text) == "failed to open database: something new"
+
+
+@pytest.mark.parametrize("signal", ["SIGBUS: bus error", "SIGSEGV: segmentation violation"])
+def test_a_fault_is_damage_only_if_the_crashed_goroutine_was_reading_the_database(signal):
+    crash = f"fatal error: fault\n[signal {signal}]\n\ngoroutine 7 [running]:\n"
+    database = "go.etcd.io/bbolt.(*DB).freepages()\n"
+    assert read_log(crash + database).trouble is Trouble.DAMAGED_DATABASE
+    assert read_log(crash + "main.main()\n\ngoroutine 8 [select]:\n" + database) is None
+
+
+def test_a_panic_that_etcd_survived_is_not_fatal():
+    panic = zap("panic", "tocommit(9) is out of range [lastIndex(0)]")
+    assert read_log(panic).fatal
+    assert read_log(panic + zap("info", "compacted") * 300) is None
+
+
+def test_a_clients_certificate_is_not_the_members_trouble():
+    error = "tls: failed to verify certificate: x509: certificate signed by unknown authority"
+    assert read_log(zap("warn", "rejected connection on client endpoint", error=error)) is None
+
+
+@pytest.mark.parametrize(
+    ("message", "trouble"),
+    [
+        ("prober found high clock drift", Trouble.CLOCK),
+        ("found different hash values from remote peer", Trouble.DATA_DIFFERS),
+        ("failed version compatibility check", Trouble.VERSION),
+    ],
+)
+def test_a_warning_counts_until_the_member_is_ready(message, trouble):
+    assert read_log(zap("warn", message)) == LogFinding(trouble, message, fatal=False)
+    assert read_log(zap("warn", message) + zap("info", "ready to serve client requests")) is None
+
+
+@pytest.mark.parametrize(
+    "unit", ["lookup ", 'failed to resolve "', "[", '{"a":', "a/", "\t", "1", "panic: x\n"]
+)
+def test_long_repeated_text_is_read(unit):
+    text = unit * ((20_000 if "\n" in unit else 300_000) // len(unit))
+    assert read_log("{" + text + "\n" + text + "\n" + zap("fatal", text)) is None
+    assert len(last_error(zap("fatal", "x" + text))) <= 200
+
+
+def programs():
+    folders = (distributed_etcd_folder(), *etcd_assets())
+    return [file.read_bytes() for folder in folders for file in folder.glob("etcd*") if file.stem == "etcd"]
+
+
+def phrases():
+    listed = [message.phrase for message in (*messages.FATAL, *messages.RUNNING) if message.from_etcd]
+    beginnings = (
+        messages.STORAGE_WARNINGS,
+        messages.PEER_WARNINGS,
+        messages.PEER_REJECTIONS,
+        messages.CLOCK_WARNINGS,
+        messages.EXITS,
+    )
+    return {*listed, *messages.STARTS, *messages.RECOVERIES, *messages.CONSEQUENCES, messages.RESTART}.union(
+        *beginnings
+    )
+
+
+@pytest.mark.needs("etcd-3.4", "etcd-3.5", "etcd-3.6")
+def test_each_phrase_is_in_a_binary_of_etcd():
+    binaries = programs()
+    assert {phrase for phrase in phrases() if not any(phrase.encode() in code for code in binaries)} == set()
