@@ -21,6 +21,9 @@ PREFIX = "replace-etcd-lab-"
 SYSTEM = "system"
 """The cgroup below a node's root for everything but pods: with cgroup v2, a parent may have no processes."""
 NEEDED = ("cpu", "cpuset", "memory", "pids")
+WEIGHT = 12
+"""A lab competes for the CPU like so many processes. By default a cgroup counts as one, whatever runs inside."""
+DEFAULT_WEIGHTS = {"cpu.shares": 1024, "cpu.weight": 100}
 POLL = 0.02
 
 
@@ -132,6 +135,12 @@ class LabCgroups:
             with _locked(hierarchy.parent):  # or another lab could find it before it is locked
                 self._roots.append(_create(hierarchy.parent / name))
                 self._locks.enter_context(_locked(self._roots[-1]))
+        for root in self._roots:
+            for setting, default in DEFAULT_WEIGHTS.items():
+                if (root / setting).exists():
+                    (root / setting).write_text(str(WEIGHT * default))
+            if is_unified():
+                delegate(root)
 
     def add_node(self, name: str) -> NodeCgroups:
         """Create the cgroups of a node."""
@@ -153,8 +162,6 @@ def _create(cgroup: Path) -> Path:
         for setting in ("cpuset.cpus", "cpuset.mems"):
             (cgroup / setting).write_text((cgroup.parent / setting).read_text())
         (cgroup / "cgroup.clone_children").write_text("1")
-    if is_unified() and cgroup.name.startswith(PREFIX):
-        delegate(cgroup)
     return cgroup
 
 
