@@ -1,39 +1,50 @@
 """Saves what Kubernetes and etcd say in a situation, as files to read when a verdict is in doubt."""
 
 import asyncio
+import json
 
 from lab.fixture.names import NAMESPACE
+from lab.kube_client import path_of
 from tests.support.lab.kubectl import KubectlError
 
-KINDS = "pods events statefulsets controllerrevisions persistentvolumeclaims persistentvolumes nodes resourcequotas"
-QUESTIONS = ("endpoint status", "endpoint health", "endpoint hashkv", "alarm list", "member list")
+IN_NAMESPACE = ("pods", "events", "statefulsets", "controllerrevisions", "persistentvolumeclaims")
+QUESTIONS = ("endpoint status", "endpoint hashkv", "alarm list", "member list")
 
 
 async def save_evidence(stage, folder, namespace=NAMESPACE):
-    """One file for each answer; a command that fails leaves its error instead."""
+    """One file for each answer; a request that fails leaves FAILED and its error instead."""
     folder.mkdir(parents=True, exist_ok=True)
 
-    def kubectl(*words):
-        return stage.kubectl(*words, f"--namespace={namespace}")
-
-    async def save(file, answer):
-        try:
-            text = await answer
-        except KubectlError as error:
-            text = f"FAILED\n{error}"
+    async def save(file, path, **query):
+        async with stage.kube.session.get(stage.kube.server + path, params=query) as response:
+            text = await response.text()
+        if not response.ok:
+            text = f"FAILED {response.status}\n{text}"
+        elif file.endswith(".json"):
+            text = json.dumps(json.loads(text), indent=2)
         (folder / file).write_text(text)
 
-    async def of_pod(pod):
-        await save(f"{pod}.log", kubectl("logs", pod, "--tail=200"))
-        await save(f"{pod}.previous.log", kubectl("logs", pod, "--previous", "--tail=200"))
-        for question in QUESTIONS if namespace == NAMESPACE else ():
-            answer = stage.etcdctl(*question.split(), "--write-out=json", "--command-timeout=3s", member=pod)
-            await save(f"{pod}.{question.replace(' ', '-')}.json", answer)
+    async def ask(pod, question):
+        words = (*question.split(), "--write-out=json", "--command-timeout=3s")
+        try:
+            text = await stage.etcdctl(*words, member=pod)
+        except KubectlError as error:
+            text = f"FAILED\n{error}"
+        (folder / f"{pod}.{question.replace(' ', '-')}.json").write_text(text)
 
-    await asyncio.gather(
-        *(save(f"{kind}.json", kubectl("get", kind, "--output=json")) for kind in KINDS.split())
-    )
-    await save("namespace.json", kubectl("get", "namespace", namespace, "--output=json"))
-    pods = [pod["metadata"]["name"] for pod in await stage.kube.list("pods", namespace)]
-    members = stage.shape.replicas(stage.options.members) if namespace == NAMESPACE else pods
-    await asyncio.gather(*map(of_pod, members))
+    paths = {kind: path_of(kind, "", namespace) for kind in IN_NAMESPACE}
+    paths |= {kind: path_of(kind) for kind in ("persistentvolumes", "nodes")}
+    paths["resourcequotas"] = f"/api/v1/namespaces/{namespace}/resourcequotas"
+    paths["namespace"] = path_of("namespaces", namespace)
+    answers = [save(f"{name}.json", path) for name, path in paths.items()]
+    for pod in await stage.kube.list("pods", namespace):
+        name = pod["metadata"]["name"]
+        if namespace == NAMESPACE and name not in stage.shape.replicas(stage.options.members):
+            continue
+        log = path_of("pods", name, namespace, "log")
+        answers.append(save(f"{name}.log", log, tailLines="200"))
+        answers.append(save(f"{name}.previous.log", log, tailLines="200", previous="true"))
+        runs = any("running" in each["state"] for each in pod["status"].get("containerStatuses", []))
+        if runs and namespace == NAMESPACE:
+            answers += [ask(name, question) for question in QUESTIONS]
+    await asyncio.gather(*answers)
