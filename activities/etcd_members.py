@@ -9,6 +9,7 @@ from functools import partial
 from temporalio import activity
 
 from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.diagnosis.waiting import naming_the_obstacle
 from replace_etcd.errors import (
     NotSent,
     NotStarted,
@@ -22,18 +23,19 @@ from replace_etcd.errors import (
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.answers import Answer, answer_of
 from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.etcdctl import CORRUPT
 from replace_etcd.etcd.joining import (
     add_until_listed,
-    naming_the_obstacle,
     promote,
     promote_when_it_answers,
     serving_members,
     wait_for_image,
     watch_new_pod,
 )
+from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
-from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors, container_runs
+from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors, container_runs, pods_of_survivors
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.cordon import release_node
 from replace_etcd.kubernetes.flag_copy import keep_copy
@@ -180,18 +182,29 @@ class EtcdMemberActivities:
     async def disarm_alarm_of_removed_member(self, order: Order) -> Done:
         """Disarm what the removed member had raised, or writes stay refused; done where no alarm is active.
 
-        `etcdctl alarm disarm` disarms every alarm: so only where all of them are of members that are listed no more.
+        `etcdctl alarm disarm` disarms every alarm: so only where all of them go with the removed member. CORRUPT is
+        disarmed only while the survivors have equal hashes.
         """
         pins = order.pins
         async with fenced(self._tools, order) as attempt:
             listed = {member.id for member in await self._survivors.members_by_any(pins)}
+            is_corrupt = any(alarm.alarm == CORRUPT for alarm in await self._survivors.alarms(pins))
+            if is_corrupt and (
+                difference := await hash_difference(self._survivors, pins, pods_of_survivors(pins))
+            ):
+                raise PreconditionFailed(f"the alarm CORRUPT stays, because the survivors' {difference}")
             await attempt.check_before_change()
             # Asked last: an alarm that comes now is not to go with the others.
             alarms = await self._survivors.alarms(pins)
             if not alarms:
                 return Done(note="no alarm is active")
-            if not all(alarm.is_left_behind(listed) for alarm in alarms):
+            if not all(
+                alarm.goes_with_failed_member(listed, is_proved_wrong=pins.is_proved_wrong)
+                for alarm in alarms
+            ):
                 raise PreconditionFailed(f"other members have active alarms: {', '.join(map(str, alarms))}")
+            if not is_corrupt and any(alarm.alarm == CORRUPT for alarm in alarms):
+                raise NotYet("the alarm CORRUPT was raised just now, and the hashes are not compared yet")
             output_of("etcdctl alarm disarm", await self._etcd.run_in_any(pins, ["alarm", "disarm"]))
         return Done(note=str(alarms[0]))
 
@@ -270,7 +283,8 @@ class EtcdMemberActivities:
         pins = order.pins
         async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
             await release_node(self._tools, attempt, pins, keep_exclusive=True)
-            added = await wait_for_image(self._tools, self._survivors, pins)
+            explained = partial(naming_the_obstacle, tools=self._tools, pins=pins)
+            added = await wait_for_image(self._tools, self._survivors, pins, explained)
             await attempt.write_down(new_member_id=added.member_id)
         return added
 
@@ -321,7 +335,12 @@ class EtcdMemberActivities:
                 if not members:
                     return False
                 pod = pod or await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
-                return pod is not None and is_ready(pod) and flag_in_pod(pod, pins) == pins.flag.existing
+                if pod is None or not is_ready(pod):
+                    progress.report(f"member {new_id} serves, but pod {pins.replica} is not Ready")
+                    return False
+                flag = flag_in_pod(pod, pins)
+                progress.report(f"member {new_id} serves, and pod {pins.replica} has {flag}")
+                return flag == pins.flag.existing
 
             reached = naming_the_obstacle(is_healthy, self._tools, pins)
             await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=order.patience_seconds)

@@ -14,6 +14,7 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from replace_etcd.cluster import NODE, POD, Eviction, Object, Patch
+from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import (
     ClusterError,
     Conflict,
@@ -146,6 +147,9 @@ class NodeActivities:
         """
         pins = order.pins
         left = await self._still_to_watch(order, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
+        if pins.is_proved_wrong:
+            await self._survivors.must_be_healthy(pins)
+            return Done(note=f"{pins.member_name} answers, and the majority has proved its data wrong")
         if left > 0:
             await self._survivors.must_still_fail(pins, seconds=left)
             return Done(note=f"{pins.member_name} did not answer")
@@ -165,7 +169,7 @@ class NodeActivities:
             await self._check_before_eviction(order, began)
             eviction = await evict_until_decided(
                 partial(self._evict, attempt, pins),
-                partial(self._survivors.must_be_silent, pins, seconds=LAST_PROBE_SECONDS),
+                partial(self._survivors.must_not_have_recovered, pins, seconds=LAST_PROBE_SECONDS),
             )
             if not eviction.admitted and (pins.is_removed or pins.in_its_turn):
                 # The strict budget, which protects the survivors now, would also block this eviction for ever.
@@ -180,7 +184,7 @@ class NodeActivities:
         pins, seen, now = order.pins, order.seen_to_fail_at, datetime.now(UTC)
         if seen_just_now(seen, now, activity.info().attempt):
             await gather(  # at the same time, because there is no budget now
-                self._survivors.must_be_silent(pins, seconds=last_probe(seen, now)),
+                self._survivors.must_not_have_recovered(pins, seconds=last_probe(seen, now)),
                 recheck_before_change(self._tools, self._survivors, pins, moment=Moment.EVICTION),
             )
         else:
@@ -235,13 +239,14 @@ class NodeActivities:
         """
         pins = order.pins
         report_progress(f"waiting until pod {pins.replica} ({pins.pod_uid}) has ended")
-        successor = await self._tools.cluster.wait_for(
-            POD,
-            pins.replica,
-            pins.user_cluster,
-            lambda pod: pod is None or pod["metadata"]["uid"] != pins.pod_uid,
-            seconds=EVICTED_SECONDS,
-        )
+        async with explaining_timeout(self._tools, pins, pins.replica):
+            successor = await self._tools.cluster.wait_for(
+                POD,
+                pins.replica,
+                pins.user_cluster,
+                lambda pod: pod is None or pod["metadata"]["uid"] != pins.pod_uid,
+                seconds=EVICTED_SECONDS,
+            )
         must_be_unscheduled(successor, pins)
         return Done()
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from replace_etcd.backoff import pause_after
 from replace_etcd.cluster import CLAIM, NODE, POD, Object
+from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout, with_way_out
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
@@ -176,14 +177,15 @@ class RestartActivities:
         await attempt.check_before_change()
         await self._tools.cluster.delete(POD, name, pins.user_cluster, uid=pod["metadata"]["uid"])
         report_progress(f"waiting until pod {name} is back with {pins.flag.original}")
-        await self._tools.cluster.wait_for(
-            POD,
-            name,
-            pins.user_cluster,
-            lambda found: is_ready(found) and flag_in_pod(found or {}, pins) == pins.flag.original,
-            seconds=RECREATED_SECONDS,
-            after=pod,
-        )
+        async with explaining_timeout(self._tools, pins, name):
+            await self._tools.cluster.wait_for(
+                POD,
+                name,
+                pins.user_cluster,
+                lambda found: is_ready(found) and flag_in_pod(found or {}, pins) == pins.flag.original,
+                seconds=RECREATED_SECONDS,
+                after=pod,
+            )
 
     async def _wait_for_node(self, pod: Object) -> Object | None:
         """A pod that is deleted while its node is cordoned does not come back, and its voter would be missing."""
@@ -223,7 +225,7 @@ class RestartActivities:
 
         The `pods` that are known are asked first; a pod that was re-created has the same name.
         """
-        began = time.monotonic()
+        began, watch = time.monotonic(), PodWatch(self._tools, pins)
         while True:
             pods = pods or await pods_of(self._tools, stateful_set)
             names = [pod["metadata"]["name"] for pod in pods]
@@ -235,7 +237,9 @@ class RestartActivities:
                 return voters
             pods = ()
             others = "".join(f", not {pod}" for pod in names if pod not in voters)
-            report_progress(f"{len(voters)} of {pins.voters} voters healthy{others}")
+            found = await watch.diagnosis(next(iter(health.not_healthy), pins.replica))
+            why = f": {with_way_out(found)}" if found else ""
+            report_progress(f"{len(voters)} of {pins.voters} voters healthy{others}{why}")
             await asyncio.sleep(pause_after(time.monotonic() - began))
 
 

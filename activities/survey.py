@@ -21,6 +21,7 @@ from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
 
 GRANT_PODS = "grant the worker list of pods"
+GRANT_LOGS = "grant the worker get of pods/log, or the causes of crashes stay unknown"
 NARROW = "ask for one user cluster, one node, or only the failed"
 
 
@@ -50,8 +51,11 @@ class SurveyActivities:
             (etcd.namespace, pod): claim_names(one, pod) for etcd, one in found for pod in pod_names(one)
         }
         pods = await find_lost_nodes(self._tools, pods, claims, nodes or {})
-        one_survey = OneSurvey(self._tools.settings, self._etcd, pods, nodes)
-        etcds = await gather(*(one_survey.read(etcd, one) for etcd, one in found))
+        one_survey = OneSurvey(self._tools.settings, self._etcd, pods, nodes, self._tools)
+        thoroughly = request.user_cluster is not None
+        etcds = await gather(*(one_survey.read(etcd, one, thoroughly=thoroughly) for etcd, one in found))
+        if one_survey.without_logs:
+            not_seen.append(f"no log may be read in {some_of(one_survey.without_logs)}: {GRANT_LOGS}")
         wanted = sorted((each for each in etcds if is_asked_for(each, request)), key=by_danger)
         listed = cut(wanted)
         if left_out := len(wanted) - len(listed):

@@ -173,6 +173,18 @@ class AdminCluster(Protocol):
         error of the sink is raised unchanged.
         """
 
+    async def read_log(
+        self,
+        namespace: str,
+        pod: str,
+        container: str,
+        *,
+        lines: int,
+        previous: bool = False,
+        since_seconds: int | None = None,
+    ) -> str:
+        """Return the last lines of a container's log, or of its `previous` run; `since_seconds` by the node's clock."""
+
     async def permitted(
         self,
         verb: str,

@@ -105,6 +105,10 @@ class NoProgress(ReplacementError):
     """What a step waits for has made no progress for too long: people decide."""
 
 
+class CannotStart(NoProgress, released_as="NoProgress"):
+    """The diagnosis of the new member shows that waiting cannot help: people decide at once."""
+
+
 class NewMemberDiffers(ReplacementError):
     """The new member serves other data than the survivors; only people may remove a voter that serves."""
 

@@ -196,6 +196,9 @@ rules:
   - apiGroups: [""]
     resources: [pods/exec]
     verbs: [get, create]  # exec by WebSocket is a get, and from Kubernetes 1.35 on also a create
+  - apiGroups: [""]
+    resources: [pods/log]
+    verbs: [get]  # optional: without it, a member that crashes is replaced although the cause is not known
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [kube-etcd]

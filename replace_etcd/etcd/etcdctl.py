@@ -1,4 +1,4 @@
-"""`etcdctl` commands and the reading of their answers, for 3.4 to 3.6; no I/O here.
+"""`etcdctl` commands and the reading of their answers, for 3.4 to 3.7; no I/O here.
 
 Decisions rest on member lists and statuses, never on the texts of errors (docs/contract.md, Etcd rules).
 """
@@ -30,6 +30,7 @@ LOG_IN = (
 )
 """Expanded in the pod: the password is in no command line, and so in no history, log or error."""
 
+CORRUPT = "CORRUPT"
 NOBODY = ALL_MEMBERS = "0"
 """The id that a member gives as its leader during an election, and that an alarm of the whole cluster has."""
 
@@ -43,6 +44,7 @@ class MemberStatus(Message):
     leader_id: str
     raft_index: int
     raft_applied_index: int = 0
+    revision: int = 0
     db_size: int = 0
     learner: bool = False
     errors: list[str] = []
@@ -81,7 +83,16 @@ class Alarm(Message):
 
     def is_left_behind(self, listed: Collection[str]) -> bool:
         """Whether its member is not listed any more; one of all members, or CORRUPT, never counts as such."""
-        return self.member_id not in {*listed, ALL_MEMBERS} and self.alarm != "CORRUPT"
+        return self.member_id not in {*listed, ALL_MEMBERS} and self.alarm != CORRUPT
+
+    def goes_with_failed_member(self, survivors: Collection[str], *, is_proved_wrong: bool) -> bool:
+        """Whether the alarm may be disarmed after the removal, provided that the survivors have equal hashes.
+
+        A leader raises CORRUPT for whoever differs from the leader, or for all members. So if a majority has proved
+        the failed member wrong, that explains CORRUPT whomever the alarm names.
+        """
+        is_of_no_survivor = self.member_id not in {*survivors, ALL_MEMBERS}
+        return is_of_no_survivor or (self.alarm == CORRUPT and is_proved_wrong)
 
 
 def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, seconds: float) -> list[str]:
@@ -145,6 +156,7 @@ def parse_status(output: str) -> MemberStatus:
         leader_id=hexadecimal(status.get("leader", 0)),
         raft_index=status.get("raftIndex", 0),
         raft_applied_index=status.get("raftAppliedIndex", 0),
+        revision=header.get("revision", 0),
         db_size=status.get("dbSize", 0),
         learner=status.get("isLearner", False),
         errors=status.get("errors") or [],
@@ -171,7 +183,7 @@ def parse_hash(output: str) -> HashKv:
 
 def parse_alarms(output: str) -> list[Alarm]:
     """Read `alarm list -w json`; the answer has no `alarms` where there are none."""
-    names = {1: "NOSPACE", 2: "CORRUPT"}
+    names = {1: "NOSPACE", 2: CORRUPT}
     return [
         Alarm(member_id=hexadecimal(alarm.get("memberID", 0)), alarm=names.get(alarm.get("alarm", 0), "NONE"))
         for alarm in json.loads(output).get("alarms") or []
@@ -200,6 +212,11 @@ def known_to_corrupt(version: str) -> bool:
 def same_member(member: Member, name: str, peer_urls: list[str]) -> bool:
     """Whether a listed member has this name or one of these peer URLs."""
     return member.name == name or bool(set(member.peer_urls) & set(peer_urls))
+
+
+def belongs_to(member: Member, pod: str) -> bool:
+    """Whether a member has the pod's name, or a peer URL whose host begins with that name."""
+    return pod in (member.name, *((urlsplit(url).hostname or "").split(".")[0] for url in member.peer_urls))
 
 
 def reachable_urls(member: Member, members: Iterable[Member] = ()) -> list[str]:

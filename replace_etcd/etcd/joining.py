@@ -1,20 +1,24 @@
 """The new member on its way to being a voter: listed, started, in sync, promoted, serving."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from functools import partial
 
 from replace_etcd.cluster import POD, Object
-from replace_etcd.errors import NoProgress, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
-from replace_etcd.etcd.answers import words_of
+from replace_etcd.errors import (
+    CannotStart,
+    NoProgress,
+    NotYet,
+    OutcomeUnknown,
+    PreconditionFailed,
+    RecordGone,
+)
+from replace_etcd.etcd.answers import answer_of, words_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST, MemberStatus, same_member
-from replace_etcd.etcd.progress import PASSING, Progress, wait_until
+from replace_etcd.etcd.progress import PASSING, Progress, Reached, wait_until
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
-from replace_etcd.gather import gather
 from replace_etcd.kubernetes.cordon import keep_cordoned
-from replace_etcd.kubernetes.missing_pod import way_to_create, why_missing
 from replace_etcd.kubernetes.patches import ChangePermit
-from replace_etcd.kubernetes.pod_template import container_index
-from replace_etcd.kubernetes.probes import described, fatal_probe
 from replace_etcd.models.orders import MemberAdded
 from replace_etcd.models.plan import Member, Pins
 from replace_etcd.step import report_progress
@@ -24,8 +28,6 @@ POLL_SECONDS = 0.2
 WATCH_SECONDS = 5.0
 ADD_SECONDS = 60.0
 IMAGE_SECONDS = 90.0
-ENDED_BY_ITSELF = 1
-"""Exit code of etcd after an error. A probe's SIGTERM leads to 0, or to 2 while etcd starts; SIGKILL to 137."""
 
 
 def successor_of(members: list[Member], pins: Pins) -> Member | None:
@@ -70,26 +72,35 @@ async def add_until_listed(
         ) from None
 
 
-async def wait_for_image(tools: Toolbox, survivors: Survivors, pins: Pins) -> MemberAdded:
+async def wait_for_image(
+    tools: Toolbox,
+    survivors: Survivors,
+    pins: Pins,
+    explained: Callable[[Reached], Reached] = lambda reached: reached,
+) -> MemberAdded:
     """Wait until the image has added the new member, and that has started; `NotYet` where it takes too long.
 
     Before it has started it has no data, and an image that begins again removes it and adds another one.
+    `explained` adds to the wait why the pod does not get there.
     """
     found = MemberAdded(member_id="", members=[])
 
-    async def has_started(_: Progress) -> bool:
+    async def has_started(progress: Progress) -> bool:
         nonlocal found
         members = await survivors.members(pins)
         added = successor_of(members, pins)
-        report_progress(f"the image of {pins.replica} has {'added it' if added else 'not added it yet'}")
+        progress.report(f"the image of {pins.replica} has {'added it' if added else 'not added it yet'}")
         if added is None or not added.started:
             return False
         found = MemberAdded(member_id=added.id, members=members, note=f"{added.id}, added by the image")
         return True
 
     try:
-        reached = naming_the_obstacle(has_started, tools, pins)
-        await wait_until(reached, f"{pins.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS)
+        await wait_until(
+            explained(has_started), f"{pins.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS
+        )
+    except CannotStart:
+        raise
     except NoProgress as error:
         raise NotYet(str(error)) from error
     return found
@@ -136,7 +147,9 @@ async def promote_when_it_answers(
     try:
         status = await survivors.status(pins, pins.replica, seconds=WATCH_SECONDS)
         is_the_learner = status.member_id == member_id and status.learner
-        return is_the_learner and await _send_promotion(survivors, permit, pins, member_id)
+        return is_the_learner and not await _send_promotion(
+            survivors, permit, pins, member_id, status.leader_id
+        )
     except RecordGone:
         raise
     except PASSING as error:  # the polls that follow find out why
@@ -156,17 +169,32 @@ async def promote(
         return True
     progress.see("started" if member.started else "listed")
     if not member.started:
-        report_progress(f"learner {member_id} is added; it has not started yet")
+        progress.report(f"learner {member_id} is added; it has not started yet")
         return False
-    if await _send_promotion(survivors, permit, pins, member_id):
+    survivor = await survivors.status(pins, pins.survivors[0].pod)
+    refusal = await _send_promotion(survivors, permit, pins, member_id, survivor.leader_id)
+    if not refusal:
         return True
-    progress.see(await _applied_index(survivors, pins))
+    learner = await answer_of(partial(survivors.status, pins, pins.replica))
+    distance = f"learner {pins.member_name} does not answer yet: it starts, or receives the snapshot"
+    if learner.value is not None:
+        distance = how_far(learner.value, survivor)
+        progress.see(learner.value.raft_applied_index)
+    progress.report(f"{distance}; etcd refuses the promotion: {refusal}")
     return False
 
 
-async def _send_promotion(survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str) -> bool:
+async def _send_promotion(
+    survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str, leader_id: str
+) -> str:
+    """Send the promotion to the leader, and return etcd's refusal; empty if the learner is promoted.
+
+    A follower passes a promotion on without an identity by certificate, so with authentication the leader refuses it.
+    """
+    turn = next((number for number, each in enumerate(pins.survivors) if each.member_id == leader_id), 0)
     await permit.check_before_change()
-    return (await survivors.run_in_any(pins, ["member", "promote", member_id])).exit_code == 0
+    answer = await survivors.run_in_any(pins, ["member", "promote", member_id], turn=turn)
+    return "" if answer.exit_code == 0 else words_of(answer.stderr) or f"exit code {answer.exit_code}"
 
 
 async def serving_members(
@@ -178,8 +206,9 @@ async def serving_members(
     member = find_member(members, member_id)
     progress.see("started" if member.started else "listed")  # also where it does not answer yet
     status = await etcd.status(pins, pins.replica)
-    report_progress(
-        f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}"
+    trouble = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
+    progress.report(
+        f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{trouble}"
     )
     if status.member_id != member_id or not status.is_healthy_voter:
         progress.see(status.raft_applied_index)  # no sign of progress once it serves: every write moves it
@@ -187,70 +216,7 @@ async def serving_members(
     return members if member.started and not member.learner else []
 
 
-async def _applied_index(survivors: Survivors, pins: Pins) -> int | None:
-    """How far the learner is, which is told beside how far a survivor is; None while it is silent."""
-    try:
-        learner, survivor = await gather(
-            survivors.status(pins, pins.replica), survivors.status(pins, pins.survivors[0].pod)
-        )
-    except PASSING:
-        report_progress(
-            f"learner {pins.member_name} does not answer yet: it starts, or receives the snapshot"
-        )
-        return None
-    report_progress(how_far(learner, survivor))
-    return learner.raft_applied_index
-
-
 def how_far(learner: MemberStatus, survivor: MemberStatus) -> str:
     """How many raft entries the learner lacks, in words."""
     behind = max(0, survivor.raft_index - learner.raft_applied_index)
     return f"learner at raft index {learner.raft_applied_index} of {survivor.raft_index}, {behind} behind"
-
-
-def naming_the_obstacle(
-    reached: Callable[[Progress], Awaitable[bool]], tools: Toolbox, pins: Pins
-) -> Callable[[Progress], Awaitable[bool]]:
-    """Wrap what is waited for: if its pod cannot be created, or a probe restarts it, that is the reason to tell."""
-
-    async def watched(progress: Progress) -> bool:
-        error = None
-        try:
-            if await reached(progress):
-                return True
-        except RecordGone:
-            raise
-        except PASSING as passing:
-            error = passing
-        pod = await tools.cluster.get(POD, pins.replica, pins.user_cluster)
-        if pod is None:
-            why = await why_missing(tools.cluster, pins.user_cluster, pins.replica)
-            raise NotYet(f"{why}; {way_to_create(pins.user_cluster, pins.replica)}") from error
-        if why := restarts_by_probe(pod, pins):
-            raise NotYet(why) from error
-        if error is not None:
-            raise error
-        return False
-
-    return watched
-
-
-def restarts_by_probe(pod: Object | None, pins: Pins) -> str:
-    """Say how often a probe has restarted the new member, and how to stop it; empty if none has."""
-    statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
-    status: Object = next((each for each in statuses if each["name"] == pins.container), {})
-    ended = (status.get("lastState") or {}).get("terminated")
-    if pod is None or not ended or ended["exitCode"] == ENDED_BY_ITSELF:
-        return ""
-    container = pod["spec"]["containers"][container_index(pod["spec"], pins.container)]
-    probe = fatal_probe(container)
-    if probe is None:
-        return ""
-    times = f"{status['restartCount']} time{'s' if status['restartCount'] > 1 else ''}"
-    owner = next(each["name"] for each in pod["metadata"]["ownerReferences"])
-    patch = f'{{"spec":{{"template":{{"spec":{{"containers":[{{"name":"{pins.container}","{probe}":null}}]}}}}}}}}'
-    return (
-        f"{pins.replica} was restarted {times}: its {described(container, probe)}; take the probe out, and put it back"
-        f" after the replacement: kubectl -n {pins.user_cluster} patch statefulset {owner} -p '{patch}';"
-        f" kubectl -n {pins.user_cluster} delete pod {pins.replica}"
-    )

@@ -17,11 +17,16 @@ HASH_PAUSE_SECONDS = 0.3
 
 async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> str:
     """How the `hashkv` of the members differ, empty where they are equal; `NotYet` where they cannot be compared."""
+    return difference_of(await read_hashes(etcd, place, pods))
+
+
+async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
+    """Return, by pod, hashes that can be compared; `NotYet` if the members give none."""
     try:
         async with asyncio.timeout(HASH_SECONDS):
             for _ in range(HASH_TRIES):
                 if hashes := await _comparable_hashes(etcd, place, pods):
-                    return _difference(hashes)
+                    return hashes
                 await asyncio.sleep(HASH_PAUSE_SECONDS)
     except TimeoutError:
         raise NotYet(f"hashkv of {', '.join(pods)} takes more than {HASH_SECONDS:.0f} s") from None
@@ -36,12 +41,21 @@ async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]
     first, *others = pods
     # Without a revision the hash is that of the newest one, which the answer names: it need not be hashed again.
     newest = await etcd.ask(place, first, NEWEST_HASH)
-    hashes = {first: parse_hash(output_of("etcdctl endpoint hashkv", newest))}
-    answers = await gather(*(etcd.ask(place, pod, hash_like(newest)) for pod in others))
-    if any(answer.exit_code != 0 for answer in answers):
-        return {}
-    hashes |= {pod: parse_hash(answer.stdout) for pod, answer in zip(others, answers, strict=True)}
-    return hashes if len({each.compact_revision for each in hashes.values()}) == 1 else {}
+    own = parse_hash(output_of("etcdctl endpoint hashkv", newest))
+
+    async def of_others(question: list[str]) -> dict[str, HashKv]:
+        answers = await gather(*(etcd.ask(place, pod, question) for pod in others))
+        if any(answer.exit_code != 0 for answer in answers):
+            return {}
+        hashes = {pod: parse_hash(answer.stdout) for pod, answer in zip(others, answers, strict=True)}
+        is_comparable = all(each.compact_revision == own.compact_revision for each in hashes.values())
+        return {first: own} | hashes if is_comparable else {}
+
+    if own.compact_revision != own.revision:
+        return await of_others(hash_like(newest))
+    # The newest revision is compacted, and etcd hashes a compacted revision only if no revision is asked for.
+    hashes = await of_others(NEWEST_HASH)
+    return hashes if all(each.revision == own.revision for each in hashes.values()) else {}
 
 
 def hash_like(newest: CommandResult) -> list[str]:
@@ -49,7 +63,8 @@ def hash_like(newest: CommandResult) -> list[str]:
     return ["endpoint", "hashkv", f"--rev={parse_hash(newest.stdout).revision}", "-w", "json"]
 
 
-def _difference(hashes: dict[str, HashKv]) -> str:
+def difference_of(hashes: dict[str, HashKv]) -> str:
+    """Say how comparable hashes differ; empty if they are equal."""
     if len({each.hash for each in hashes.values()}) == 1:
         return ""
     said = ", ".join(f"{each.hash:x} in {pod}" for pod, each in hashes.items())

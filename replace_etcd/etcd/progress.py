@@ -30,6 +30,12 @@ class Progress:
         self._what, self._seconds = what, seconds
         self._seen: set[object] = set()
         self._since = time.monotonic()
+        self.last_report = "nothing was seen of it"
+
+    def report(self, text: str) -> None:
+        """Say how things stand; if the wait ends without a result, this is its reason."""
+        self.last_report = text
+        report_progress(text)
 
     def see(self, sign: object) -> None:
         """A sign that was not seen before is progress."""
@@ -43,16 +49,19 @@ class Progress:
             raise NoProgress(f"{self._what}: no progress for {self._seconds:.0f} s; {why}")
 
 
-async def wait_until(
-    reached: Callable[[Progress], Awaitable[bool]], what: str, *, tools: Toolbox, seconds: float
-) -> None:
+Reached = Callable[[Progress], Awaitable[bool]]
+"""One poll of a wait: whether the goal is reached."""
+
+
+async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: float) -> None:
     """Ask again and again; `NoProgress` after so many seconds without any."""
-    progress, why, began = Progress(what, seconds), "not in sync", time.monotonic()
+    progress, began = Progress(what, seconds), time.monotonic()
     while True:
         try:
             async with tools.questions:
                 if await reached(progress):
                     return
+            why = progress.last_report
         except RecordGone:  # the next attempt writes it again; this one has lost the right to act
             raise
         except PASSING as error:

@@ -100,6 +100,9 @@ class Survivors(EtcdClient):
 
         The last probe ends with the time, and no sooner: a member that is about to recover must be seen to.
         """
+        if pins.is_proved_wrong:  # it answers, and its data does not become right by waiting
+            await self.must_be_healthy(pins)
+            return
         until = time.monotonic() + seconds
         probes = 0
         while True:
@@ -112,6 +115,11 @@ class Survivors(EtcdClient):
             if left <= 0:
                 return
             await asyncio.sleep(pause_before_next_probe(probes, took, left))
+
+    async def must_not_have_recovered(self, pins: Pins, *, seconds: float) -> None:
+        """Probe once before the eviction, unless the member is replaced for its data and not for its silence."""
+        if not pins.is_proved_wrong:
+            await self.must_be_silent(pins, seconds=seconds)
 
     async def must_be_silent(self, pins: Pins, *, seconds: float) -> None:
         """Probe the pinned member once from every survivor; `Recovered` where it answers one."""

@@ -34,6 +34,8 @@ __all__ = ["ConfigException", "Configuration", "KubernetesCluster", "connect"]
 
 MANAGER = {"fieldManager": FIELD_MANAGER}
 PAGE_SIZE = 500
+LOG_BYTES = 8 * 2**20
+"""The server cuts off the end of a log that is longer, where the cause of a crash stands."""
 ANONYMOUS = '"system:anonymous"'
 # The channels of an exec. Only a Status on the last one says that the command has ended
 # (https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go).
@@ -217,6 +219,22 @@ class KubernetesCluster:
                     f"{command[0]} in pod {pod}: the connection broke before the command ended ({error})"
                 ) from error
         return command_result(command[0], received[STDERR], received[STATUS])
+
+    async def read_log(
+        self,
+        namespace: str,
+        pod: str,
+        container: str,
+        *,
+        lines: int,
+        previous: bool = False,
+        since_seconds: int | None = None,
+    ) -> str:
+        query = {"container": container, "tailLines": str(lines), "limitBytes": str(LOG_BYTES)}
+        query |= {"previous": "true"} if previous else {}
+        query |= {"sinceSeconds": str(since_seconds)} if since_seconds else {}
+        log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query)
+        return log.decode(errors="replace")
 
     async def permitted(
         self,

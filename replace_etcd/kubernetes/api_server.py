@@ -43,6 +43,12 @@ class ApiServer:
     async def request(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
     ) -> Any:
+        """Return the answer as JSON."""
+        return json.loads(await self.request_bytes(method, path, query, body))
+
+    async def request_bytes(
+        self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
+    ) -> bytes:
         """Return the answer; while the server says that it is busy, repeat the request within its time limit."""
         clock = asyncio.get_running_loop().time
         end = clock() + REQUEST_SECONDS
@@ -59,7 +65,7 @@ class ApiServer:
             await asyncio.sleep(pause)
         if response.status >= 400:
             raise self._error(response.status, text)
-        return json.loads(text)
+        return text
 
     async def watch(
         self, kind: Kind, name: str, namespace: str | None, since: str | None = None

@@ -38,6 +38,8 @@ class MemberPod:
     """Why it is not Ready; empty if it is."""
     since: datetime | None
     revision: str
+    pod: Object | None = None
+    """The whole pod if it is not Ready, since a diagnosis needs it; otherwise only its name, node and readiness."""
 
 
 MISSING = MemberPod(node="", ready=False, running=False, why="it has no pod", since=None, revision="")
@@ -161,7 +163,17 @@ def _read_pod(pod: Object, container: str) -> MemberPod:
         why="" if ready else _why_not_ready(pod, state, conditions)[:LONGEST_REASON],
         since=datetime.fromisoformat(since) if since and not ready else None,
         revision=(pod["metadata"].get("labels") or {}).get("controller-revision-hash", ""),
+        pod=_essentials(pod, conditions["Ready"]) if ready else pod,
     )
+
+
+def _essentials(pod: Object, ready: Object) -> Object:
+    metadata = {key: pod["metadata"].get(key) for key in ("name", "uid")}
+    return {
+        "metadata": metadata,
+        "spec": {"nodeName": pod["spec"].get("nodeName")},
+        "status": {"conditions": [ready]},
+    }
 
 
 def _why_not_ready(pod: Object, state: Object, conditions: Object) -> str:

@@ -31,6 +31,7 @@ class Cause(StrEnum):
     REMOVED = "removed"
     HANGS = "hangs"
     NODE_DOWN = "node_down"
+    NOT_PROMOTED = "not_promoted"
     UNKNOWN_ERROR = "unknown_error"
     UNEXPLAINED = "unexplained"
     """The member does not answer, and the evidence that would say why could not be read."""
@@ -52,6 +53,7 @@ class Cause(StrEnum):
     """The member belongs to another cluster, whose revision is higher than the majority's."""
 
     STARTING = "starting"
+    BUSY = "busy"
     TERMINATING = "terminating"
     NOT_ASKED = "not_asked"
 
@@ -60,14 +62,14 @@ class Cause(StrEnum):
         """What helps a member that has failed for this reason."""
         if self in _CURED_BY_REPLACEMENT:
             return Cure.REPLACE
-        if self in (Cause.STARTING, Cause.TERMINATING):
+        if self in (Cause.STARTING, Cause.BUSY, Cause.TERMINATING):
             return Cure.WAIT
         return Cure.UNKNOWN if self is Cause.NOT_ASKED else Cure.REPAIR
 
 
 _CURED_BY_REPLACEMENT = {
     *(Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.DIFFERENT_DATA, Cause.REMOVED),
-    *(Cause.HANGS, Cause.NODE_DOWN, Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED),
+    *(Cause.HANGS, Cause.NODE_DOWN, Cause.NOT_PROMOTED, Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED),
 }
 
 

@@ -7,7 +7,9 @@ from enum import StrEnum
 from pydantic import Field
 
 from replace_etcd.models import Input, Message
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.orders import Done
+from replace_etcd.models.plan import IfSet
 from replace_etcd.models.request import Namespace, NodeName
 
 WORKFLOW_TYPE = "SurveyEtcd"
@@ -78,6 +80,9 @@ class SurveyedEtcd(Message):
     members: list[SurveyedMember] = []
     replacement: Replacement
     why: str = ""
+    diagnosis: IfSet[EtcdDiagnosis | None] = Field(
+        default=None, description="why members have failed, and what cures that; absent if none has"
+    )
 
     @property
     def not_healthy(self) -> list[SurveyedMember]:

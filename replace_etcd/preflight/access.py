@@ -3,26 +3,26 @@
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import POD, Object
-from replace_etcd.etcd.answers import Answer, AnswerKind
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.judge import NO_QUORUM as NO_QUORUM  # noqa: PLC0414 - other checks give this advice, too
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.etcdctl_access import accesses, documented_access, without_env
+from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.plan import EtcdctlAccess
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
 
-NO_QUORUM = "without a quorum this is a recovery from data loss, not a replacement: see docs/restore.md"
 FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
 NO_ENV, NO_SHELL = '"env": executable file not found', '"sh": executable file not found'
 # What a tool says, and what mends it; the first that fits.
 WAYS_OUT = (
     (
         NO_ENV,
-        "take the variables ETCDCTL_* out of the etcd container: etcdctl refuses an option that is a variable as well,"
-        " and this image has neither env nor sh to clear them",
+        "etcdctl refuses an option that is a variable ETCDCTL_* as well, and this image has neither env nor sh to clear"
+        " them. The running pods keep their variables, and must not be restarted while a member is down: replace the"
+        " member by hand (docs/runbook.md), and take the variables out once every member is healthy",
     ),
     (
         "authentication failed",
@@ -99,22 +99,31 @@ def other_accesses(container: Object, settings: Settings, namespace: str, said: 
 
 
 async def enough_answer(state: PreflightState, health: ClusterHealth) -> bool:
-    """Refuse without a quorum of answers: as a lost quorum only if those that were not asked would not make one."""
+    """Refuse unless a majority follows one leader: as a lost quorum only if the diagnosis says so."""
     voters, answering = state.stateful_set["spec"]["replicas"], len(health.statuses)
-    evidence = f"{answering} of {voters} members answer"
-    if answering >= quorum(voters):
+    evidence, diagnosis = f"{answering} of {voters} members answer", state.diagnosis
+    if len(state.statuses) >= quorum(voters):
         _tell_access(state)
         return True
-    for name in health.silent:  # a container that crashes again and again ran for a moment, perhaps
-        state.pods[name] = await state.tools.cluster.get(POD, name, state.namespace) or state.pods[name]
-    not_asked = {pod: answer for pod, answer in health.silent.items() if not _is_down(state, pod, answer)}
-    if answering + len(not_asked) < quorum(voters):
-        evidence += f", not {health.why_silent}: the quorum is lost"
-        state.findings.refuse("exactly one failed member", evidence, NO_QUORUM, fatal=True)
-        return False
-    said = list(dict.fromkeys(answer.words for answer in not_asked.values()))
-    evidence += f"; {', '.join(not_asked)} could not be asked: {'; '.join(said)}"
-    state.findings.refuse("access to etcd", evidence, way_out(said), fatal=True)
+    members = state.evidence.members if state.evidence else []
+    not_asked = {
+        member.name: member.answer.words for member in members if member.answer and member.could_not_be_asked
+    }
+    if diagnosis and diagnosis.cure is Cure.RESTORE and answering >= quorum(voters):
+        refuse_without_leader(state, health)
+    elif diagnosis and diagnosis.cure is Cure.RESTORE:
+        evidence += f", not {health.why_silent or 'the missing pods'}: the quorum is lost"
+        state.findings.refuse(
+            "exactly one failed member", evidence, diagnosis.way_out or NO_QUORUM, fatal=True
+        )
+    elif not_asked:
+        said = list(dict.fromkeys(not_asked.values()))
+        evidence += f"; {', '.join(not_asked)} could not be asked: {'; '.join(said)}"
+        state.findings.refuse("access to etcd", evidence, way_out(said), fatal=True)
+    else:
+        evidence += f" and follow {health.followed}, which gives no status: {health.why_silent}"
+        slow = "the members are slow, and the quorum may hold: check the load and the disks of their nodes"
+        state.findings.refuse("access to etcd", evidence, slow, fatal=True)
     return False
 
 
@@ -133,10 +142,6 @@ def refuse_without_leader(state: PreflightState, health: ClusterHealth) -> None:
         " either an election fails, or a member was added that has not started and counts for the quorum"
     )
     state.findings.refuse("leader", evidence, f"start the member that is missing; {NO_QUORUM}", fatal=True)
-
-
-def _is_down(state: PreflightState, pod: str, answer: Answer[MemberStatus]) -> bool:
-    return answer.kind is AnswerKind.NOT_REACHABLE or not container_runs(state.pods[pod], state.container)
 
 
 def way_out(said: Collection[str]) -> str:

@@ -1,22 +1,24 @@
 """Preflight, second part: what etcd itself says. One member has failed, and the others can bear its removal."""
 
-import asyncio
 import time
-from collections.abc import Iterable
-from functools import partial
-from typing import Any
+from dataclasses import replace
 
-from replace_etcd.cluster import STATEFUL_SET
-from replace_etcd.errors import CommandFailed, NotSent
-from replace_etcd.etcd.answers import Answer, answer_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST
-from replace_etcd.etcd.health import ClusterHealth, having_asked_and_hashed, read_statuses
-from replace_etcd.etcd.quorum import quorum
+from replace_etcd.diagnosis.collect import ask_majority
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.majority import largest_following
+from replace_etcd.diagnosis.remedies import SENTENCES
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd.answers import Answer
+from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST, MemberStatus
+from replace_etcd.etcd.health import ClusterHealth, having_asked_and_hashed
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS, Survivors, container_runs
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.etcdctl_access import accesses
-from replace_etcd.preflight.access import by_another_endpoint, enough_answer, refuse_without_leader
+from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.preflight.access import enough_answer, refuse_without_leader
+from replace_etcd.preflight.cause import check_cause, refuse_if_no_member_is_the_cause
 from replace_etcd.preflight.certificates import check_certificates
+from replace_etcd.preflight.examination import Examination, Patience, examine
 from replace_etcd.preflight.failed_member import find_failed_member, listing
 from replace_etcd.preflight.membership import check_initial_cluster
 from replace_etcd.preflight.missing_pods import refuse_missing_pods, wait_for_missing_pods
@@ -31,43 +33,46 @@ from replace_etcd.preflight.survivors import (
     check_versions,
     may_administer,
 )
-from replace_etcd.step import report_progress
 
-ELECTION_SECONDS = 15.0  # an election takes one to two election time-outs, 1 s each by default
-DEFRAGMENTATION_SECONDS = 45.0
-ASK_AGAIN_SECONDS = 0.3
 ANSWER_SECONDS = 5
-TRIES = 2  # one lost connection is no failed member
+SLOW_ANSWER_SECONDS = 10.0
+ELECTION_SECONDS = 15.0  # an election takes one to two election time-outs, 1 s each by default
+START_SECONDS = 25.0  # the kubelet pauses 10 s, then 20 s, before it restarts a container
+DEFRAGMENTATION_SECONDS = 45.0
+ASK_AGAIN_SECONDS = 0.5
+SILENT = "the failed member is silent"
 
 
 async def check_etcd(state: PreflightState) -> None:
-    """Ask every pod for its own status, and those that answer for the member list."""
-    survivors = Survivors(state.tools)
+    """Ask every member, diagnose the etcd, and find the one member to replace."""
     await wait_for_missing_pods(state)
+    patience = Patience(
+        ANSWER_SECONDS,
+        SLOW_ANSWER_SECONDS,
+        ELECTION_SECONDS,
+        START_SECONDS,
+        DEFRAGMENTATION_SECONDS,
+        ASK_AGAIN_SECONDS,
+    )
     state.etcdctl, *_ = accesses(state.etcd_container, state.tools.settings, state.namespace)
-    _, (health, held) = await gather(check_certificates(state), _once_they_can_answer(state, survivors))
-    state.statuses = health.statuses
-    if not await _enough_answer(state, health, held):
+    _, found = await gather(
+        check_certificates(state), examine(state, patience, is_resumed=state.record is not None)
+    )
+    state.evidence, state.diagnosis = found.evidence, diagnose(found.evidence)
+    state.statuses = largest_following(found.health.statuses)
+    if (
+        _is_held(state, found)
+        or not await enough_answer(state, found.health)
+        or not await _list_members(state)
+    ):
         return
-    voting = [pod for pod, status in health.statuses.items() if not status.learner]  # a learner lists nobody
-    questions = {pod: [MEMBER_LIST] for pod in voting}
-    questions[voting[0]] += [ALARM_LIST, USER_LIST]
-    etcd = state.etcd = await having_asked_and_hashed(survivors, state, questions)
-    try:
-        lists = await gather(*(etcd.members_by(state, pod) for pod in voting))
-    except CommandFailed:
-        if health.leader is None:  # a member lists the others only with a quorum of all that are listed
-            refuse_without_leader(state, health)
-            return
-        if not await may_administer(state, etcd, voting[0]):  # then 3.6, and a late 3.5, list nothing
-            state.findings.may_go_on = False
-            return
-        raise
-    state.members = lists[0]
-    agreed = all(members == state.members for members in lists)
-    state.findings.judge("member list", agreed, listing(state.members), "wait until the survivors agree")
+    view = await ask_majority(state.etcd or Survivors(state.tools), state, _voting(state), state.members)
+    state.evidence = replace(found.evidence, majority=view)
+    state.diagnosis = diagnose(state.evidence)
     if await refuse_missing_pods(state):
         return
+    health = _without_wrong_members(state, found.health)
+    refuse_if_no_member_is_the_cause(state)
     state.volume_is_lost = await is_volume_lost(state, health.silent)
     if not find_failed_member(state, health):
         return
@@ -76,95 +81,101 @@ async def check_etcd(state: PreflightState) -> None:
         check_starts(state)
 
 
-async def _enough_answer(state: PreflightState, health: ClusterHealth, held: list[str]) -> bool:
-    if held:
-        evidence = f"{', '.join(held)} lists the members and gives no status: its database is locked"
-        way_out = "wait until its defragmentation has ended; if none is running, check its disk"
-        state.findings.refuse("defragmentation", evidence, way_out, fatal=True)
+def _is_held(state: PreflightState, found: Examination) -> bool:
+    if not found.held:
+        state.findings.ok("defragmentation", "no member is defragmenting")
         return False
-    state.findings.ok("defragmentation", "every member that lists the members gives its status, too")
-    return await enough_answer(state, health)
+    evidence = f"{', '.join(found.held)} lists the members and gives no status: its database is locked"
+    state.findings.refuse("defragmentation", evidence, SENTENCES[Cause.BUSY], fatal=True)
+    return True
 
 
-async def _once_they_can_answer(
-    state: PreflightState, survivors: Survivors
-) -> tuple[ClusterHealth, list[str]]:
-    """What the pods' own members say of themselves, and the pods that a defragmentation still holds.
-
-    Asked again until a quorum with its leader answers, where the last one has just died or answers were lost, and until
-    no database is held.
-    """
-    begun, first = time.monotonic(), True
-    while True:
-        state.asked_at = time.monotonic()
-        health = await read_statuses(survivors, state, state.pods, seconds=ANSWER_SECONDS, tries=TRIES)
-        _must_be_asked(health.silent.values())
-        if first:
-            health = await by_another_endpoint(state, survivors, health, ANSWER_SECONDS)
-            first = False
-        held = await _held(state, survivors, health)
-        voters = state.stateful_set["spec"]["replicas"]
-        is_led = len(health.statuses) >= quorum(voters) and health.leader is not None
-        if not is_led:
-            # Fails where the API server is away: members that it could not ask are not lost.
-            await state.tools.cluster.get(STATEFUL_SET, state.stateful_set_name, state.namespace)
-        limit = DEFRAGMENTATION_SECONDS if held else ELECTION_SECONDS
-        if (is_led and not held) or time.monotonic() - begun > limit:
-            return health, held
-        if held:
-            report_progress(f"waiting for {', '.join(held)}: a defragmentation holds its database")
-        await asyncio.sleep(ASK_AGAIN_SECONDS)
+def _voting(state: PreflightState) -> list[str]:
+    """Return the pods of the majority's voters; a learner lists nobody."""
+    return [pod for pod, status in state.statuses.items() if not status.learner]
 
 
-async def _held(state: PreflightState, survivors: Survivors, health: ClusterHealth) -> list[str]:
-    """The pods whose members list the members and give no status.
+async def _list_members(state: PreflightState) -> bool:
+    """Ask each voter for the member list, in one exec with what later checks ask; return whether there is a list."""
+    voting = _voting(state)
+    questions = {pod: [MEMBER_LIST] for pod in voting}
+    questions[voting[0]] += [ALARM_LIST, USER_LIST]
+    etcd = state.etcd = await having_asked_and_hashed(Survivors(state.tools), state, questions)
+    try:
+        lists = await gather(*(etcd.members_by(state, pod) for pod in voting))
+    except CommandFailed:
+        health = ClusterHealth(state.statuses)
+        if health.leader is None:  # a member lists the others only with a quorum of all that are listed
+            refuse_without_leader(state, health)
+            return False
+        if not await may_administer(state, etcd, voting[0]):  # then 3.6, and a late 3.5, list nothing
+            state.findings.may_go_on = False
+            return False
+        raise
+    state.members = lists[0]
+    agreed = all(members == state.members for members in lists)
+    state.findings.judge("member list", agreed, listing(state.members), "wait until the survivors agree")
+    return True
 
-    A defragmentation locks the database: `endpoint status`, `get`, `hashkv` and `alarm list` wait until it has
-    ended, `member list` does not (seen on 3.5.1 and 3.6.16). A container that does not run holds none.
-    """
-    running = [pod for pod in health.silent if container_runs(state.pods[pod], state.container)]
-    asked = (partial(survivors.members_by, state, pod, seconds=ANSWER_SECONDS) for pod in running)
-    answers = await gather(*(answer_of(ask, tries=TRIES) for ask in asked))
-    _must_be_asked(answers)
-    return [pod for pod, answer in zip(running, answers, strict=True) if answer.value is not None]
 
-
-def _must_be_asked(answers: Iterable[Answer[Any]]) -> None:
-    """`NotSent` says nothing of a member: this worker had no turn to ask it."""
-    for answer in answers:
-        if isinstance(answer.error, NotSent):
-            raise answer.error
+def _without_wrong_members(state: PreflightState, health: ClusterHealth) -> ClusterHealth:
+    """Count a member as failed, like a silent one, if it is outside of the majority or has other data."""
+    failed = state.diagnosis.failed if state.diagnosis else []
+    different = {member.pod for member in failed if member.cause is Cause.DIFFERENT_DATA}
+    state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
+    wrong = {
+        pod: Answer(value=status) for pod, status in health.statuses.items() if pod not in state.statuses
+    }
+    return ClusterHealth(state.statuses, health.silent | wrong)
 
 
 async def check_silence(state: PreflightState) -> None:
-    """Ask the failed member's own endpoint, which costs the whole time of the probe where it is dead.
+    """Ask the failed member's endpoint from a survivor, then judge whether a replacement cures the failure."""
+    has_answered = state.evidence is not None and state.replica in state.evidence.statuses
+    if not state.is_removed and not has_answered:
+        await _ask_from_a_survivor(state)
+    check_cause(state)
+
+
+async def _ask_from_a_survivor(state: PreflightState) -> None:
+    """A member whose own pod cannot be asked may serve all the same; a dead one costs the whole time of the probe.
 
     One whose container did not run has failed since its pod was asked, and a shorter probe finds out if it is back.
     """
-    if state.is_removed:
-        return
     survivors = Survivors(state.tools)
     runs = container_runs(state.pods[state.replica], state.container)
     seconds = PROBE_SECONDS if runs else LAST_PROBE_SECONDS
-    answers, state.asked_in_vain_at = [], time.monotonic() if runs else state.asked_at
+    state.asked_in_vain_at = time.monotonic() if runs else state.asked_at
     for url in state.failed_member.client_urls:
         try:
             status = await survivors.status(state, state.survivors[0].pod, endpoint=url, seconds=seconds)
-        except CommandFailed:
+        except CommandFailed as error:
+            if state.cause is Cause.NOT_ASKED:
+                _diagnose_again(state, Answer(error=error))
             continue
         if status.member_id == state.failed_member.id:
-            answers.append(url)
-    evidence = f"{', '.join(answers)} answers" if answers else "its endpoint does not answer"
-    state.findings.judge(
-        "the failed member is silent", not answers, evidence, "it has recovered: nothing to replace"
-    )
+            _diagnose_again(state, Answer(value=status))
+            state.findings.refuse(SILENT, f"{url} answers", "it has recovered: nothing to replace")
+            return
+    state.findings.ok(SILENT, "its endpoint does not answer")
+
+
+def _diagnose_again(state: PreflightState, answer: Answer[MemberStatus]) -> None:
+    if state.evidence is not None:
+        members = [
+            replace(each, answer=answer) if each.name == state.replica else each
+            for each in state.evidence.members
+        ]
+        state.evidence = replace(state.evidence, members=members)
+        state.diagnosis = diagnose(state.evidence)
 
 
 async def check_survivors(state: PreflightState) -> None:
     """Whether the others bear the removal, and agree on what they hold."""
     first, etcd = state.survivors[0].pod, state.etcd or Survivors(state.tools)
+    alarms = state.evidence.majority.alarms if state.evidence else None
     check_statuses(state)
-    check_alarms(state, await etcd.alarms_by(state, first))
+    check_alarms(state, await etcd.alarms_by(state, first) if alarms is None else alarms)
     check_versions(state)
     if await may_administer(state, etcd, first):
         await check_hashes(state, etcd)

@@ -3,6 +3,7 @@
 from replace_etcd.etcd.etcdctl import is_address, reachable_urls
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member, Survivor
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.membership import (
     belongs_to,
     command_for_people,
@@ -27,8 +28,9 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
         return False
     if len(failed) > 1:
         evidence = f"{listing(failed)} have failed; {len(state.statuses)} of {state.voters} answer"
-        way_out = _one_at_a_time(state, failed)
-        state.findings.refuse("exactly one failed member", evidence, way_out, fatal=True)
+        state.findings.refuse(
+            "exactly one failed member", evidence, _one_at_a_time(state, failed), fatal=True
+        )
         return False
     silent = _without_pods_for_later(state, failed, silent)
     evidence = f"failed: {listing(failed) or 'none'}; pods without an answer: {', '.join(silent) or 'none'}"
@@ -90,16 +92,17 @@ def _survivors(state: PreflightState) -> list[Survivor]:
     ]
 
 
-def _one_at_a_time(state: PreflightState, failed: list[Member]) -> str:
+def _one_at_a_time(state: PreflightState, failed: list[Member]) -> WayOut:
     """The others have the quorum, or nobody would have listed the members."""
     named = state.request.failed_replica
     later = next((member for member in failed if named is None or not belongs_to(member, named)), failed[0])
     command = command_for_people(state, ["member", "remove", later.id])
-    return (
+    sentence = (
         "no data is lost, because the others have the quorum, but etcd adds no member while a listed one is not"
         f" connected: bring one of them back; or remove {later.name or later.id}, and start again for the other one"
-        f" first: {command}"
+        " first"
     )
+    return WayOut(sentence=sentence, commands=[command])
 
 
 def _has_peer_url(state: PreflightState) -> bool:
@@ -107,21 +110,25 @@ def _has_peer_url(state: PreflightState) -> bool:
         return True
     evidence = f"the peer URL of {state.replica} cannot be derived from its template or the other members"
     command = command_for_people(state, ["member", "add", state.failed_member.name, "--peer-urls=URL"])
-    way_out = f"add the member with its URL, then start again, and the run continues from there: {command}"
+    sentence = "add the member with its URL, then start again, and the run continues from there"
+    way_out = WayOut(sentence=sentence, commands=[command])
     state.findings.refuse("peer URL", evidence, way_out, fatal=True)
     return False
 
 
-def _nothing_to_replace(state: PreflightState) -> str:
+def _nothing_to_replace(state: PreflightState) -> WayOut | str:
     record = state.record
     if len(state.members) < state.stateful_set["spec"]["replicas"]:
         return "add the missing member first"
     if record is not None:
         take_over = f"replace-etcd take-over {state.user_cluster} --reason 'it has recovered'"
         if record.run_id == state.run_id:
-            return f"it has recovered; to put everything back: `resolve` with `abandon`, then {take_over}"
+            sentence = "it has recovered; to put everything back, `resolve` with `abandon`, then take the record over"
+            return WayOut(sentence=sentence, commands=[take_over])
         if record.outcome is not None:
-            return f"it has recovered; undo the changes of the earlier run with: {take_over}"
+            return WayOut(
+                sentence="it has recovered; undo the changes of the earlier run with", commands=[take_over]
+            )
         return "it has recovered; RestoreInterruptedReplacement puts back what the earlier run has left"
     return NOTHING_TO_REPLACE
 

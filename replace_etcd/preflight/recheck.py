@@ -49,7 +49,7 @@ async def recheck_before_change(
     final = [*objects.changed, *changes_for_good(health, pins)]
     if final:
         raise PreconditionFailed(f"before the {moment.value}: {'; '.join(final)}")
-    passing = [*objects.not_yet, *changes_that_may_pass(health, pins)]
+    passing = [*objects.not_yet, *changes_that_may_pass(health, pins, moment)]
     if passing:
         raise NotYet(f"before the {moment.value}: {'; '.join(passing)}")
     return health.alarms or []
@@ -63,7 +63,11 @@ def changes_for_good(health: ClusterHealth, pins: Pins) -> list[str]:
     if health.members is not None:
         changes += _changes_of_members(health.members, pins)
     survivors = {survivor.member_id for survivor in pins.survivors}
-    alarms = [str(alarm) for alarm in health.alarms or [] if not alarm.is_left_behind(survivors)]
+    alarms = [
+        str(alarm)
+        for alarm in health.alarms or []
+        if not alarm.goes_with_failed_member(survivors, is_proved_wrong=pins.is_proved_wrong)
+    ]
     if alarms:  # writes would be refused, or a survivor is corrupt
         changes.append(f"alarms: {', '.join(alarms)}")
     if health.difference:  # a survivor that is corrupt would become the truth
@@ -96,10 +100,12 @@ def _changes_of_members(members: list[Member], pins: Pins) -> list[str]:
     return wrong
 
 
-def changes_that_may_pass(health: ClusterHealth, pins: Pins) -> list[str]:
+def changes_that_may_pass(health: ClusterHealth, pins: Pins, moment: Moment = Moment.REMOVAL) -> list[str]:
     """What the survivors say against the plan, or do not say, that may pass by itself."""
     changes = [_without_status(pod, answer) for pod, answer in health.silent.items()]
-    if health.statuses and health.leader is None:
+    # A member that runs with the wrong data may lead until its eviction, at which it hands the leadership over.
+    may_lead = pins.is_proved_wrong and moment is Moment.EVICTION and health.followed == pins.member_id
+    if health.statuses and health.leader is None and not may_lead:
         changes.append(f"the survivors have no leader among themselves: they follow {health.followed}")
     if health.raft_distance > CLOSE_RAFT_INDEXES:
         changes.append(f"the survivors' raft indexes are {health.raft_distance} apart")

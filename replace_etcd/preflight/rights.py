@@ -55,6 +55,7 @@ CONNECTIONS = 4  # a question takes less time than the TLS handshake of another 
 GRANT = "grant them to the worker's identity: deploy/kubernetes/rbac.yaml has them all"
 GRANT_READING = f"without them, some checks of the new member can only warn: {GRANT}"
 FOR_PEOPLE = "without them no Events are written, or none are quoted where a pod cannot be created"
+FOR_DIAGNOSIS = f"without the log, a member that crashes is replaced although the cause is not known: {GRANT}"
 GRANT_NAMES = f"objects whose names are not known are not found without them: {GRANT}"
 GRANT_LIST = "grant list of configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"
 
@@ -69,6 +70,7 @@ async def check_rights(state: PreflightState) -> None:
         wanted += copy_rights(settings, state.namespace)
     helpful = (
         ("permissions, for people", event_rights(state.namespace), FOR_PEOPLE),
+        ("permissions, for the diagnosis", log_rights(state.namespace), FOR_DIAGNOSIS),
         ("permissions, for checks", template_rights(state.namespace), GRANT_READING),
         *([] if is_vendors else [("permissions, for names", name_rights(state.namespace), GRANT_NAMES)]),
     )
@@ -145,6 +147,11 @@ def rights(
 def event_rights(user_cluster: str) -> list[Right]:
     """Return the rights to write Events, and to quote them; a replacement also works without them."""
     return [Right(verb, "", "events", namespace=user_cluster) for verb in ("create", "list")]
+
+
+def log_rights(user_cluster: str) -> list[Right]:
+    """Return the right to read why a member crashes; a replacement also works without it."""
+    return [Right("get", "", "pods", "log", user_cluster)]
 
 
 def template_rights(user_cluster: str) -> list[Right]:

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.errors import (
     ClusterError,
     Conflict,
@@ -95,11 +96,11 @@ class PreflightState:
     """The headless Service, if it has to name pods that are not Ready until the end."""
     etcd: EtcdClient | None = None
     """It knows what the members were asked together with their lists."""
+    evidence: Evidence | None = None
     diagnosis: EtcdDiagnosis | None = None
-    is_proved_wrong: bool = False
-    """Whether the failed member answers, and the majority has other data."""
     members: list[Member] = field(default_factory=list)
     statuses: dict[str, MemberStatus] = field(default_factory=dict)
+    """By pod, of the members that follow the majority's leader and are not known to have other data."""
     survivors: list[Survivor] = field(default_factory=list)
     replica: str = ""
     added_member_id: str = ""
@@ -166,6 +167,15 @@ class PreflightState:
         """Why the replica that is to be replaced has failed; None if it has not, as at the end of a resumed run."""
         member = self.diagnosis.of(self.replica) if self.diagnosis else None
         return member.cause if member else None
+
+    @property
+    def is_proved_wrong(self) -> bool:
+        """Whether the failed member answers, and the majority has other data; an unfinished replacement remembers."""
+        earlier = self.record.pins if self.record else None
+        if earlier is not None and earlier.replica == self.replica and earlier.is_proved_wrong:
+            return self.is_removed or earlier.member_id == self.failed_member.id
+        answers = self.evidence is not None and self.replica in self.evidence.statuses
+        return answers and self.cause in (Cause.OTHER_CLUSTER, Cause.NEWER_DATA, Cause.DIFFERENT_DATA)
 
     @property
     def keeps_old_data(self) -> bool:

@@ -1,14 +1,17 @@
 """What a survey concludes from the members of one etcd; pure.
 
-A few words for each, from what is known without asking etcd. Only the preflight checks everything.
+The diagnosis decides; this module puts it into the survey's few words. Only the preflight checks everything.
 """
 
 from collections.abc import Collection, Iterable
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.evidence import MemberEvidence
+from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.quorum import quorum, tolerance
-from replace_etcd.kubernetes.member_pods import MemberPod
+from replace_etcd.kubernetes.member_pods import LONGEST_REASON, MemberPod
 from replace_etcd.kubernetes.stateful_set import is_below
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.survey import (
     Health,
     Replacement,
@@ -30,6 +33,22 @@ def member_of(name: str, pod: MemberPod | None, nodes: dict[str, bool] | None) -
     return SurveyedMember(pod=name, health=health, node=pod.node, why=why, since=pod.since)
 
 
+def as_diagnosed(
+    member: SurveyedMember, evidence: MemberEvidence, diagnosis: EtcdDiagnosis
+) -> SurveyedMember:
+    """Correct what Kubernetes knows of a member by the diagnosis: Ready does not mean right, nor unready failed."""
+    found = diagnosis.of(member.pod)
+    if found is None and evidence.status is not None and evidence.status.leader_id == NOBODY:
+        return member.model_copy(update={"health": Health.FAILED, "why": "it follows no leader"})
+    if found is None:
+        return member if member.is_healthy else member.model_copy(update={"health": Health.ANSWERS})
+    health = (
+        Health.UNKNOWN if found.cause in (Cause.NOT_ASKED, Cause.BUSY, Cause.NOT_PROMOTED) else Health.FAILED
+    )
+    why = member.why if found.cause is Cause.NODE_DOWN else f"it {found.finding}"[:LONGEST_REASON]
+    return member.model_copy(update={"health": health, "why": why})
+
+
 def can_be_asked(pod: MemberPod | None, nodes: dict[str, bool] | None) -> bool:
     """Whether etcd may answer although its pod is not Ready: the container runs, and its node is Ready."""
     return pod is not None and pod.running and not pod.ready and not _wrong_with_node(pod, nodes)
@@ -42,7 +61,10 @@ def _wrong_with_node(pod: MemberPod, nodes: dict[str, bool] | None) -> str:
 
 
 def what_a_replacement_says(
-    members: Collection[SurveyedMember], why_not: str, other_revision: Collection[str]
+    members: Collection[SurveyedMember],
+    why_not: str,
+    other_revision: Collection[str],
+    diagnosis: EtcdDiagnosis | None = None,
 ) -> tuple[Replacement, str]:
     """Return the answer and its reason; `other_revision` are the Ready pods with an older template."""
     failed, unknown = _count(members, Health.FAILED), _count(members, Health.UNKNOWN)
@@ -50,13 +72,22 @@ def what_a_replacement_says(
     have_failed = f"{failed} of {voters} members have failed"
     too_few = f"{have_failed}, {quorum(voters)} are needed for a quorum: bring one back, else restore"
     changed = f"a rollout or a replacement is not finished: the template has changed since {pods} started"
+    cure, way_out = (diagnosis.cure, str(diagnosis.way_out or "")) if diagnosis else (None, "")
+    is_lost = cure is Cure.RESTORE if diagnosis else tolerance(voters, voters - failed) < 0
     answers = [
         (not members, Replacement.NOT_NEEDED, "its StatefulSet is scaled to 0"),
-        (tolerance(voters, voters - failed) < 0, Replacement.RESTORE, too_few),
+        (is_lost, Replacement.RESTORE, too_few),
+        (cure is Cure.REPAIR, Replacement.REFUSED, f"it would not cure this; {way_out}"),
         (not failed and not unknown, Replacement.NOT_NEEDED, ""),
         (why_not, Replacement.REFUSED, why_not),
+        (
+            cure is Cure.UNKNOWN and not unknown,
+            Replacement.UNCLEAR,
+            "it is not known whether the quorum holds",
+        ),
         (failed > 1, Replacement.REFUSED, f"{have_failed}: bring back all but one first"),
         (unknown, Replacement.UNCLEAR, f"the health of {unknown} of {voters} members is not known"),
+        (cure is Cure.WAIT, Replacement.UNCLEAR, way_out),
         (pods, Replacement.UNCLEAR, changed),
         (True, Replacement.POSSIBLE, ""),
     ]

@@ -5,10 +5,11 @@ import re
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.answers import words_of
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.etcdctl import USER_LIST, Alarm, known_to_corrupt
+from replace_etcd.etcd.etcdctl import CORRUPT, USER_LIST, Alarm, known_to_corrupt
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
-from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.access import NO_QUORUM
 from replace_etcd.preflight.client_pod import plan_client_pod
 from replace_etcd.preflight.membership import command_for_people
@@ -28,9 +29,12 @@ def check_statuses(state: PreflightState) -> None:
     learners = [member.id for member in members if member.learner and member.id not in own]
     said = f"learners: {', '.join(learners) or 'none'}"
     commands = [command_for_people(state, ["member", "remove", each]) for each in learners]
-    judge("no learner", not learners, said, f"promote it, or remove it: {'; '.join(commands)}")
+    judge("no learner", not learners, said, WayOut(sentence="promote it, or remove it", commands=commands))
     said = f"leader: {survivors.followed}"
-    judge("leader", answering.leader is not None, said, "wait for an election, then start again")
+    is_led = answering.leader is not None or (
+        state.is_proved_wrong and survivors.followed == state.failed_member.id
+    )
+    judge("leader", is_led, said, "wait for an election, then start again")
     said = f"cluster ids: {', '.join(survivors.clusters)}"
     judge("one cluster", len(survivors.clusters) == 1, said, "the members are of two clusters")
     _check_quorum(state)
@@ -43,7 +47,8 @@ def _check_quorum(state: PreflightState) -> None:
     voters, healthy = state.voters, len(state.survivors)
     version = next(iter(state.statuses.values())).version
     spare = tolerance_while_replacing(voters, healthy, learner=state.joins_as_learner(version))
-    evidence = f"{healthy} of {voters} voters healthy, quorum {quorum(voters)}; at worst {spare} may fail"
+    margin = f"{spare} more may fail meanwhile" if spare > 0 else "one more failure would lose the quorum"
+    evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
     state.findings.judge("quorum", spare >= 0, evidence, NO_QUORUM)
 
 
@@ -62,9 +67,12 @@ def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
 
 def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
     """In a half-done replacement that member may be removed, and its id unknown: then the id is not listed any more."""
-    own = alarm.member_id == state.failed_member.id and alarm.alarm != "CORRUPT"
-    left = state.resume is not None and alarm.is_left_behind({member.id for member in state.members})
-    return left or (own and not state.is_removed)
+    if state.is_removed:
+        listed = {member.id for member in state.members}
+        return alarm.goes_with_failed_member(listed, is_proved_wrong=state.is_proved_wrong)
+    survivors = {survivor.member_id for survivor in state.survivors}
+    is_known = alarm.member_id == state.failed_member.id or state.resume is not None or alarm.alarm == CORRUPT
+    return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=state.is_proved_wrong)
 
 
 def check_versions(state: PreflightState) -> None:
@@ -104,8 +112,11 @@ async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str)
 async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
     """A corrupt survivor would become the truth."""
     way_out = "the new member could copy a corrupt survivor: restore from a snapshot"
+    pods = [survivor.pod for survivor in state.survivors]
+    known = (state.evidence.majority.hashes if state.evidence else None) or {}
     try:
-        wrong = await hash_difference(survivors, state, [survivor.pod for survivor in state.survivors])
+        hashes = known if set(pods) <= set(known) else await read_hashes(survivors, state, pods)
+        wrong = difference_of({pod: hashes[pod] for pod in pods})
     except (NotYet, CommandFailed) as error:
         wrong, way_out = str(error), "wait until the survivors are less busy, then start again"
     state.findings.judge("hashkv", not wrong, wrong or "equal on the survivors", way_out)

@@ -115,7 +115,9 @@ class ScriptedEtcd:
         self.lacks: set[str] = set()  # programs that the image does not have
         self.runs_for = dict.fromkeys(NAMES, timedelta(days=1))
         self.asked: list[str] = []
-        self.objects: dict[tuple[str, str], Object] = {}
+        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+        node = {"metadata": {"name": "node"}, "spec": {}, "status": ready}
+        self.objects: dict[tuple[str, str], Object] = {("nodes", "node"): node}
 
     async def execute(
         self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
@@ -143,6 +145,10 @@ class ScriptedEtcd:
     async def find(self, kind: Kind, namespace: str | None = None, **_: str) -> list[Object]:
         """Read a collection."""
         return [found for (plural, _), found in self.objects.items() if plural == kind.plural]
+
+    async def read_log(self, namespace: str, pod: str, container: str, **_: Any) -> str:
+        """The log of a member that has started and has written nothing since."""
+        return '{"level":"info","caller":"embed/serve.go:1","msg":"ready to serve client requests"}\n'
 
     def now(self) -> datetime:
         """The API server's time."""

@@ -1,15 +1,13 @@
 """Whether the new member will be found by the others, and left alone until it is in sync."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
-from replace_etcd.etcd.joining import restarts_by_probe
 from replace_etcd.kubernetes.probes import fatal_probe, seconds_of
-from replace_etcd.models.plan import Check, Member, Pins, Survivor, Verdict
+from replace_etcd.models.plan import Check, Member, Survivor, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.new_member import check_new_member, service_of
 from replace_etcd.preflight.state import Findings, PreflightState
@@ -161,20 +159,3 @@ async def test_another_product_is_refused_before_its_startup_probe_can_restart_t
     state = {"container": {"startupProbe": probe}, "labels": {"app": "vcluster-etcd"}}
     assert (await look(**state, megabytes=4000))["probes of new pods"].verdict is OK
     assert (await look(**state, megabytes=5000))["probes of new pods"].verdict is REFUSE
-
-
-@pytest.mark.parametrize(("code", "told"), [(137, True), (2, True), (1, False)])
-def test_a_wait_names_the_probe_that_restarts_the_new_member(code: int, told: bool) -> None:
-    """Its first start often fails by itself, which is no probe's doing."""
-    last = {"terminated": {"exitCode": code}}
-    container = {"name": "kube-etcd", "livenessProbe": {**HEALTH, "periodSeconds": 5}}
-    pod = {
-        "metadata": {"ownerReferences": [{"name": "kube-etcd"}]},
-        "spec": {"containers": [container]},
-        "status": {"containerStatuses": [{"name": "kube-etcd", "restartCount": 3, "lastState": last}]},
-    }
-    pins = cast(Pins, SimpleNamespace(container="kube-etcd", replica=NAMES[1], user_cluster="user-cluster-1"))
-    said = restarts_by_probe(pod, pins)
-    assert bool(said) is told
-    assert not told or "was restarted 3 times: its livenessProbe (GET :2381/health)" in said
-    assert restarts_by_probe(None, pins) == ""

@@ -12,6 +12,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import preflight
 from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.diagnosis import collect
 from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.survivors import Survivors
@@ -44,9 +45,10 @@ CONTAINER = {
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """What does not pass need not be waited for."""
-    for name in ("ELECTION_SECONDS", "DEFRAGMENTATION_SECONDS", "ASK_AGAIN_SECONDS"):
+    for name in ("ELECTION_SECONDS", "START_SECONDS", "DEFRAGMENTATION_SECONDS", "ASK_AGAIN_SECONDS"):
         monkeypatch.setattr(preflight_etcd, name, 0.0)
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
 
 
 async def look(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:
@@ -76,14 +78,15 @@ def looks_at(etcd: ScriptedEtcd, **fields: Any) -> PreflightState:
     """What is known before etcd is asked."""
     request = ReplacementRequest.model_validate({"user_cluster": "user-cluster-1", **fields})
     state = PreflightState(etcd.tools(), request, Findings(), container="kube-etcd")
-    spec = {"containers": [CONTAINER]}
+    spec = {"containers": [CONTAINER], "nodeName": "node"}
     state.flag = find_flag(spec, state.container)
     replicas = {"replicas": 3, "template": {"spec": spec}}
-    state.stateful_set = {"metadata": {"name": "kube-etcd"}, "spec": replicas}
+    state.stateful_set = {"metadata": {"name": "kube-etcd", "namespace": "user-cluster-1"}, "spec": replicas}
     state.pods = {
         name: {"metadata": {"uid": f"uid-{name}"}, "spec": spec, "status": running_for(etcd.runs_for[name])}
         for name in NAMES
     }
+    etcd.objects |= {("pods", name): pod for name, pod in state.pods.items()}
     return state
 
 
@@ -106,7 +109,9 @@ class LacksPod(ScriptedEtcd):
     async def wait_for(self, *_: object, **__: object) -> None:
         raise NotYet("it does not come")
 
-    async def find(self, *_: object, **__: object) -> list[Object]:
+    async def find(self, kind, *_: object, **__: object) -> list[Object]:
+        if kind.plural != "events":
+            return await super().find(kind)
         if not self.may_list_events:
             raise Forbidden(403, "Forbidden", "events")
         failed = "create Pod kube-etcd-1 in StatefulSet kube-etcd failed error"
@@ -126,7 +131,7 @@ async def test_the_member_of_a_missing_pod_is_not_to_be_removed_and_has_not_reco
     for member in etcd.members:
         member.listed = listed
     state = looks_at(etcd)
-    del state.pods["kube-etcd-1"]
+    del state.pods["kube-etcd-1"], etcd.objects["pods", "kube-etcd-1"]
     state.record = record(phase=Phase.HELD, furthest=Phase.REJOINING, new_member_id="b")
     await carry_out(state)
     (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
@@ -259,7 +264,10 @@ async def test_a_cluster_with_one_failed_member_passes() -> None:
     assert refused(checks) == {}
     assert {name for name, check in checks.items() if check.verdict is WARN} == {"snapshot"}
     assert checks["raft indexes"].evidence == "raft indexes are 0 apart"
-    assert checks["quorum"].evidence == "2 of 3 voters healthy, quorum 2; at worst 0 may fail"
+    assert (
+        checks["quorum"].evidence
+        == "2 of 3 voters are healthy, and 2 are a quorum; one more failure would lose the quorum"
+    )
 
 
 async def test_a_preflight_costs_the_members_no_more_than_this() -> None:
@@ -267,7 +275,7 @@ async def test_a_preflight_costs_the_members_no_more_than_this() -> None:
     etcd = ScriptedEtcd()
     await look(etcd)
     assert Counter(asked.partition(" ")[2] for asked in etcd.asked) == {
-        "endpoint status": 4,  # each pod, and the failed member's endpoint
+        "endpoint status": 5,  # each pod, the silent one again with more time, and its endpoint
         "member list": 3,  # one of them tells a held database from a dead member
         "endpoint hashkv": 2,
         "alarm list": 1,
@@ -334,7 +342,7 @@ def certificates_end(etcd: ScriptedEtcd) -> None:
         (no_leader, "leader", "nobody"),
         (two_leaders, "leader", "a, c"),
         (led_by_the_failed_one, "leader", "b"),
-        (two_clusters, "one cluster", "8"),
+        (two_clusters, "leader", "2 of 3 members answer"),
         (far_behind, "raft indexes", "5001 apart"),
         (other_list, "member list", "kube-etcd-1"),
         (no_hash, "hashkv", "could not be compared"),
@@ -391,11 +399,11 @@ async def test_a_peer_url_that_nothing_tells_is_asked_for(monkeypatch: pytest.Mo
     assert "member add kube-etcd-1 --peer-urls=URL" in check.way_out
 
 
-async def test_without_the_right_to_it_no_hash_is_asked_for() -> None:
+async def test_hashes_that_may_not_be_read_are_asked_for_once() -> None:
     etcd = ScriptedEtcd()
     etcd.administers = False
     await look(etcd)
-    assert not [asked for asked in etcd.asked if "hashkv" in asked]
+    assert len([asked for asked in etcd.asked if "hashkv" in asked]) == 1
 
 
 async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
@@ -412,7 +420,8 @@ async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
         ({"memberID": 99, "alarm": 1}, Phase.ADDING, True),  # the removed member's
         ({"memberID": 11, "alarm": 1}, Phase.ADDING, None),  # its successor's own
         ({"memberID": 10, "alarm": 1}, Phase.ADDING, None),  # a survivor's
-        ({"memberID": 99, "alarm": 2}, Phase.ADDING, None),  # corruption outlives nobody
+        ({"memberID": 99, "alarm": 2}, Phase.ADDING, True),  # the step that disarms it compares the hashes
+        ({"memberID": 10, "alarm": 2}, Phase.ADDING, None),
         ({"alarm": 1}, Phase.ADDING, None),
         ({"memberID": 99, "alarm": 1}, None, None),  # of some member before: nobody knows why it stands
         (
@@ -477,9 +486,9 @@ async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.Mon
 async def test_answers_that_are_lost_while_the_leader_answers_are_no_lost_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(preflight_etcd, "ELECTION_SECONDS", 60.0)
+    monkeypatch.setattr(preflight_etcd, "START_SECONDS", 60.0)
     etcd = ScriptedEtcd()
-    etcd.members[2].lost = 2  # its status, and the list
+    etcd.members[2].lost = 3  # its status twice, and the list
     assert refused(await look(etcd)) == {}
 
 

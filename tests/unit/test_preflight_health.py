@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
 from replace_etcd.cluster import POD, Object
+from replace_etcd.diagnosis import collect
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.preflight.health import check_health
 from replace_etcd.preflight.state import Findings
@@ -19,7 +22,12 @@ async def checked(etcd: ScriptedEtcd) -> Check:
     running = {"containerStatuses": [{"name": container, "state": {"running": {}}}]}
     owned = {"ownerReferences": [{"uid": "set"}]}
     etcd.objects |= {
-        (POD.plural, name): {"metadata": {"name": name, **owned}, "status": running} for name in NAMES
+        (POD.plural, name): {
+            "metadata": {"name": name, "uid": name, **owned},
+            "spec": {"nodeName": "node"},
+            "status": running,
+        }
+        for name in NAMES
     }
     findings = Findings()
     await check_health(etcd.tools(), STATEFUL_SET, findings)
@@ -27,19 +35,27 @@ async def checked(etcd: ScriptedEtcd) -> Check:
     return check
 
 
-async def test_each_member_is_asked_once() -> None:
+async def test_alarms_and_hashes_are_read_although_every_member_answers() -> None:
     etcd = ScriptedEtcd()
     etcd.members[1].answers = True
     check = await checked(etcd)
-    assert (check.verdict, check.evidence) == (Verdict.OK, "3 of 3 are healthy")
-    assert sorted(etcd.asked) == [f"{name} endpoint status" for name in NAMES]
+    assert (check.verdict, check.evidence) == (Verdict.OK, "All three members are healthy.")
+    questions = Counter(asked.partition(" ")[2] for asked in etcd.asked)
+    assert questions == {"endpoint status": 3, "endpoint hashkv": 3, "alarm list": 1, "member list": 1}
 
 
-@pytest.mark.parametrize("trouble", ["silent", "without a leader"])
-async def test_a_member_that_is_not_healthy_is_named(trouble: str) -> None:
+@pytest.mark.parametrize(
+    ("state", "words"),
+    [
+        ({"answers": False}, "hangs"),
+        ({"answers": True, "leader": 0}, "runs, but is cut off"),
+        ({"answers": True, "hash": 1}, "has other data than the majority"),
+    ],
+)
+async def test_a_member_that_is_not_healthy_is_named(state, words, monkeypatch) -> None:
+    monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
     etcd = ScriptedEtcd()
-    if trouble != "silent":
-        etcd.members[1].answers, etcd.members[1].leader = True, 0
+    vars(etcd.members[1]).update(state)
     check = await checked(etcd)
     assert check.verdict is Verdict.WARN
-    assert check.evidence.startswith(f"2 of 3 are healthy; {NAMES[1]}: ")
+    assert check.evidence.startswith(f"{NAMES[1]} {words}")

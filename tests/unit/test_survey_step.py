@@ -22,6 +22,7 @@ from tests.support.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_s
 HEADER = {"member_id": 1, "cluster_id": 2}
 STATUS = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 1}}])
 NO_LEADER = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 0}}])
+FATAL = '{"level":"fatal","caller":"etcdmain/etcd.go:1","msg":"discovery failed","error":"%s"}'
 SILENT = CommandResult("", "context deadline exceeded", 1)
 
 
@@ -29,7 +30,7 @@ def pod(number: int, ready: str) -> Object:
     """A pod whose container runs."""
     container = {"name": "etcd", "state": {"running": {}}}
     status = {"conditions": [{"type": "Ready", "status": ready}], "containerStatuses": [container]}
-    metadata = {"name": f"kube-etcd-{number}", "namespace": "tenant"}
+    metadata = {"name": f"kube-etcd-{number}", "namespace": "tenant", "uid": f"uid-{number}"}
     return {"metadata": metadata, "spec": {"nodeName": "n"}, "status": status}
 
 
@@ -43,6 +44,7 @@ class Cluster:
         self.last = pod(2, "False")
         ready = {"type": "Ready", "status": "True"}
         self.nodes: list[Object] = [{"metadata": {"name": "n"}, "status": {"conditions": [ready]}}]
+        self.log: str | Exception = ""
         self.asked: list[str] = []
         self._answer = answer
         self._forbidden = forbidden
@@ -62,6 +64,17 @@ class Cluster:
             CLAIM: {"metadata": {"name": name}, "spec": {"volumeName": "pv"}},
             VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
         }[kind]
+
+    async def find(self, *_: Any, **__: Any) -> list[Object]:
+        return []
+
+    async def read_log(self, *_: Any, **__: Any) -> str:
+        if isinstance(self.log, Exception):
+            raise self.log
+        return self.log
+
+    def now(self) -> None:
+        return None
 
     async def execute(self, _: str, name: str, *__: Any, **___: Any) -> CommandResult:
         self.asked.append(name)
@@ -86,7 +99,7 @@ async def surveyed(cluster: Cluster, **wanted: Any) -> Surveyed:
     [
         (SILENT, Health.FAILED, Replacement.POSSIBLE),
         (CommandResult(STATUS, "", 0), Health.ANSWERS, Replacement.NOT_NEEDED),
-        (CommandResult(NO_LEADER, "", 0), Health.UNKNOWN, Replacement.UNCLEAR),
+        (CommandResult(NO_LEADER, "", 0), Health.FAILED, Replacement.REFUSED),
         (Unreachable("no answer"), Health.UNKNOWN, Replacement.UNCLEAR),
     ],
 )
@@ -98,6 +111,34 @@ async def test_only_a_member_that_runs_without_being_ready_is_asked(
     assert cluster.asked == ["kube-etcd-2"]
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, health]
     assert etcd.replacement is replacement
+
+
+@pytest.mark.parametrize(
+    ("log", "replacement", "words"),
+    [
+        (FATAL % "walpb: crc mismatch", Replacement.POSSIBLE, "its log is damaged"),
+        (
+            FATAL % "write /var/lib/etcd/.touch: no space left on device",
+            Replacement.REFUSED,
+            "its volume is full",
+        ),
+        (Forbidden(403, "Forbidden", "pods/log"), Replacement.POSSIBLE, "its log could not be read"),
+    ],
+)
+async def test_the_log_of_a_member_that_crashes_decides(log, replacement, words) -> None:
+    cluster = Cluster()
+    cluster.log = log
+    crashed = {
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+        "lastState": {"terminated": {"exitCode": 1}},
+    }
+    cluster.last["status"]["containerStatuses"][0] |= crashed
+    found = await surveyed(cluster)
+    (etcd,) = found.etcds
+    assert (etcd.replacement, cluster.asked) == (replacement, [])
+    assert words in etcd.members[2].why
+    assert words in etcd.diagnosis.summary
+    assert any("get of pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
 
 
 async def test_a_member_is_asked_by_the_name_that_its_certificate_has() -> None:

@@ -1,0 +1,184 @@
+"""Reads the evidence for a diagnosis. Nothing is judged here, and nothing is changed.
+
+A diagnosis is possible with part of the evidence, so an object that may not be read is left out. Only a log that
+could not be read changes the verdict, and so only that error is kept.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+from replace_etcd.cluster import CLAIM, EVENT, POD, VOLUME, AdminCluster, Object
+from replace_etcd.diagnosis.etcd_log import TAIL_LINES
+from replace_etcd.diagnosis.evidence import Logs, MajorityView, MemberEvidence, NodeEvidence
+from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
+from replace_etcd.etcd.answers import Answer, answer_of
+from replace_etcd.etcd.client import EtcdClient, Place
+from replace_etcd.etcd.etcdctl import HashKv
+from replace_etcd.etcd.keyspace import read_hashes
+from replace_etcd.gather import gather
+from replace_etcd.kubernetes.nodes import node_is_ready, node_of_volume
+from replace_etcd.kubernetes.pod_template import option
+from replace_etcd.kubernetes.scheduling import volume_fits
+from replace_etcd.models.plan import Member
+
+LOG_SECONDS = 5.0
+"""A kubelet that hangs would take the whole time limit of a request."""
+RECENT_SECONDS = 8
+"""A member that lacks its peers complains at least every 5 s."""
+CONFIRM_SECONDS = 1.0
+LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving symlinks")
+"""The kubelet sends these texts in place of a log, with status 200."""
+
+
+def now_of(cluster: AdminCluster) -> datetime:
+    """Return the API server's time, or this machine's if the server has not told its own."""
+    return cluster.now() or datetime.now(UTC)
+
+
+async def collect_member(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
+    """Add the Events, the claims and the logs of a member that seems to have failed."""
+    if member.pod is None:
+        return replace(member, events=await _creation_failures(cluster, namespace, member.name))
+    events, claims, logs = await gather(
+        _warnings(cluster, namespace, f"involvedObject.uid={member.pod['metadata']['uid']}"),
+        _claims(cluster, namespace, member.pod),
+        _logs(cluster, namespace, member),
+    )
+    return replace(member, events=events, claims=claims, logs=logs)
+
+
+async def refresh_pod(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
+    """Read the pod again: a container that keeps crashing may have run for just the moment of the last read."""
+    return replace(member, pod=await cluster.get(POD, member.name, namespace))
+
+
+async def collect_node(
+    cluster: AdminCluster, member: MemberEvidence, nodes: Sequence[Object]
+) -> MemberEvidence:
+    """Add the node of the pod. A pod without a node gets the one to which its volume is bound, if there is one."""
+    name = ((member.pod or {}).get("spec") or {}).get("nodeName")
+    name = name or await _node_of_volumes(cluster, member.claims, nodes)
+    if not name:
+        return member
+    node = next((node for node in nodes if node["metadata"]["name"] == name), None)
+    if node is None:
+        return replace(member, node=NodeEvidence(name, is_ready=False, is_deleted=True))
+    taints = tuple(f"{taint['key']}:{taint['effect']}" for taint in node["spec"].get("taints") or [])
+    return replace(member, node=NodeEvidence(name, is_ready=node_is_ready(node), taints=taints))
+
+
+async def ask_majority(
+    etcd: EtcdClient, place: Place, voters: Sequence[str], members: list[Member] | None = None
+) -> MajorityView:
+    """Ask the voters that follow one leader for alarms and hashes, and for the `members` unless those are known."""
+    if members is None:
+        members = (await answer_of(partial(etcd.members_by, place, voters[0]))).value
+    alarms, hashes = await gather(
+        answer_of(partial(etcd.alarms_by, place, voters[0])),
+        answer_of(partial(_confirmed_hashes, etcd, place, voters)),
+    )
+    must_have_been_sent([alarms, hashes])
+    return MajorityView(members, alarms.value, hashes.value, hashes.words)
+
+
+def must_have_been_sent(answers: Iterable[Answer[Any]]) -> None:
+    """Raise `NotSent`, which says nothing about a member: this worker's rate limit kept it from asking."""
+    for answer in answers:
+        if isinstance(answer.error, NotSent):
+            raise answer.error
+
+
+async def _confirmed_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
+    """Hashes can differ for a moment while a member compacts, so a difference counts only if it is seen again."""
+    hashes = await read_hashes(etcd, place, pods)
+    if len({each.hash for each in hashes.values()}) == 1:
+        return hashes
+    await asyncio.sleep(CONFIRM_SECONDS)
+    return await read_hashes(etcd, place, pods)
+
+
+async def _warnings(cluster: AdminCluster, namespace: str, fields: str) -> list[Object]:
+    try:
+        events = await cluster.find(EVENT, namespace, fields=fields)
+    except Forbidden:
+        return []
+    # The kubelet announces as a normal Event that it restarts a container whose probe has failed.
+    wanted = [event for event in events if event.get("type") != "Normal" or event.get("reason") == "Killing"]
+    return sorted(wanted, key=lambda event: str(event.get("lastTimestamp") or event.get("eventTime") or ""))
+
+
+async def _creation_failures(cluster: AdminCluster, namespace: str, pod: str) -> list[Object]:
+    owner = f"involvedObject.kind=StatefulSet,involvedObject.name={pod.rpartition('-')[0]}"
+    events = await _warnings(cluster, namespace, f"{owner},reason=FailedCreate")
+    return [event for event in events if pod in event["message"].split()]
+
+
+async def _claims(cluster: AdminCluster, namespace: str, pod: Object) -> list[Object]:
+    volumes = pod["spec"].get("volumes") or []
+    names = [
+        volume["persistentVolumeClaim"]["claimName"]
+        for volume in volumes
+        if "persistentVolumeClaim" in volume
+    ]
+    try:
+        claims = await gather(*(cluster.get(CLAIM, name, namespace) for name in names))
+    except Forbidden:
+        return []
+    return [claim for claim in claims if claim is not None]
+
+
+async def _node_of_volumes(cluster: AdminCluster, claims: list[Object], nodes: Sequence[Object]) -> str:
+    for claim in claims:
+        name = claim["spec"].get("volumeName")
+        volume = await cluster.get(VOLUME, name) if name else None
+        if volume is None:
+            continue
+        users = [node["metadata"]["name"] for node in nodes if volume_fits(volume, node)]
+        if len(users) <= 1:
+            return str(users[0]) if users else node_of_volume(volume, claim)
+    return ""
+
+
+async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> Logs:
+    status = member.unfinished_init_container or member.container_status
+    state, has_ended = status.get("state") or {}, bool(status.get("lastState"))
+    if not has_ended and "running" not in state and "terminated" not in state:
+        return Logs()
+    read = partial(cluster.read_log, namespace, member.name, status["name"], lines=TAIL_LINES)
+    current, previous, recent = await gather(
+        _log(read),
+        # While a container waits for its restart, the kubelet gives the same log for both.
+        _log(partial(read, previous=True), wanted=has_ended and "waiting" not in state),
+        _log(partial(read, since_seconds=RECENT_SECONDS), wanted="running" in state),
+    )
+    unread = current.words or ("" if member.unfinished_init_container else _written_elsewhere(member))
+    return Logs(current.value or "", previous.value or "", recent.value or "", unread)
+
+
+def _written_elsewhere(member: MemberEvidence) -> str:
+    """Say where etcd writes its log, if the kubelet does not get it."""
+    containers = (member.pod or {})["spec"].get("containers") or []
+    outputs = next(
+        (option(each, "log-outputs") for each in containers if each["name"] == member.container), None
+    )
+    is_elsewhere = outputs and {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}.isdisjoint(
+        outputs.split(",")
+    )
+    return f"etcd writes it to {outputs}" if is_elsewhere else ""
+
+
+async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> Answer[str]:
+    if not wanted:
+        return Answer()
+    try:
+        async with asyncio.timeout(LOG_SECONDS):
+            text = await read()
+    except TimeoutError:
+        return Answer(error=Unreachable(f"the kubelet has not sent the log within {LOG_SECONDS:.0f} s"))
+    except (ClusterError, Unreachable) as error:
+        return Answer(error=error)
+    return Answer(error=Unreachable(text)) if text.startswith(LOG_IS_GONE) else Answer(value=text)

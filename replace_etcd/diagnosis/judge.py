@@ -1,0 +1,192 @@
+"""From evidence to a diagnosis: which members have failed, why, and whether a replacement cures that; pure."""
+
+from collections.abc import Mapping
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
+from replace_etcd.diagnosis.majority import have_different_data, largest_following, proved_wrong, why_outside
+from replace_etcd.diagnosis.pod import Finding, why_not_started
+from replace_etcd.diagnosis.process import why_silent
+from replace_etcd.diagnosis.quoting import quoted, without_passwords
+from replace_etcd.diagnosis.remedies import way_out_of
+from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, MemberStatus, belongs_to
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.pod_template import is_ready
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.way_out import WayOut
+
+NO_QUORUM = "without a quorum this is a recovery from data loss, not a replacement: see docs/restore.md"
+NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
+CONCLUSIONS = {
+    Cure.REPLACE: "A replacement cures this.",
+    Cure.REPAIR: "A replacement does not cure this.",
+    Cure.WAIT: "It is too early to tell whether a replacement is needed.",
+    Cure.UNKNOWN: "It is not known whether a replacement is needed.",
+}
+CONCLUSIONS_BY_CAUSE = {
+    Cause.NODE_DOWN: "A replacement cures this, once somebody confirms that the machine is off.",
+    Cause.UNKNOWN_ERROR: "A replacement may cure this; the old data is kept until the new member has a vote.",
+    Cause.UNEXPLAINED: "A replacement may cure this.",
+    Cause.NOT_PROMOTED: "A replacement continues from there.",
+    Cause.NEWER_DATA: "A replacement would delete that data.",
+}
+
+
+def diagnose(evidence: Evidence) -> EtcdDiagnosis:
+    """Return the diagnosis of one etcd."""
+    following = largest_following(evidence.statuses)
+    unasked = [member for member in evidence.members if _is_ready_and_unasked(member)]
+    if len(following) + len(unasked) < quorum(len(evidence.members)):
+        return _without_majority(evidence, following)
+    wrong = proved_wrong(evidence, following)
+    failed = [
+        described(finding, member, evidence.stateful_set)
+        for member in evidence.members
+        if (finding := wrong.get(member.name) or _why_failed(member, evidence, following))
+    ]
+    survivors = {pod: status for pod, status in following.items() if pod not in wrong}
+    if problem := _problem_of_survivors(evidence, survivors, explains_alarm=_explains_alarm(evidence, wrong)):
+        text, way_out = problem
+        summary = " ".join([*_sentences(failed), text, CONCLUSIONS[Cure.REPAIR]])
+        return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=failed, way_out=way_out)
+    return _with_majority(evidence, failed)
+
+
+def _is_ready_and_unasked(member: MemberEvidence) -> bool:
+    """A survey of many etcds takes a Ready pod on a Ready node for a healthy member."""
+    return member.answer is None and is_ready(member.pod) and (member.node is None or member.node.is_ready)
+
+
+def _why_failed(
+    member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]
+) -> Finding | None:
+    if status := member.status:
+        if member.name not in following:
+            return why_outside(member, status, following)
+        return Finding(Cause.NOT_PROMOTED, "is a learner that was not promoted") if status.learner else None
+    if _is_ready_and_unasked(member):
+        return None
+    finding = why_not_started(member) or _why_started_member_is_silent(member, evidence)
+    # A pod without a member fails in many ways, some of which say nothing about what a new member would meet.
+    could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)
+    if _is_removed(member, evidence, following) and could_start and finding.cause is not Cause.NODE_DOWN:
+        return Finding(Cause.REMOVED, "has no member: it was removed from the cluster")
+    listed = evidence.majority.members or []
+    if finding.cause is Cause.REMOVED and any(
+        each.started and belongs_to(each, member.name) for each in listed
+    ):
+        # The data may be of an earlier member of this name; but etcd takes any 403 of a proxy for a removal, too.
+        return Finding(Cause.UNKNOWN_ERROR, f"{finding.text}, although the majority lists it")
+    return finding
+
+
+def _why_started_member_is_silent(member: MemberEvidence, evidence: Evidence) -> Finding:
+    if member.is_held:
+        return Finding(Cause.BUSY, "gives no status: its database is locked, as during a defragmentation")
+    finding = why_silent(member, evidence.now)
+    if finding.cause is Cause.HANGS and member.could_not_be_asked:
+        said = f" ({quoted(member.answer.words)})" if member.answer else ""
+        return Finding(Cause.NOT_ASKED, f"could not be asked{said}")
+    return finding
+
+
+def _is_removed(member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]) -> bool:
+    """Whether the majority lists fewer members than there are pods, and none of those that it lists is this pod's."""
+    listed = evidence.majority.members
+    if listed is None or len(listed) >= len(evidence.members):
+        return False
+    answering = {status.member_id for status in following.values()}
+    return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
+
+
+def described(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
+    """Return the diagnosis of one member: the finding, and the way out that its cause has."""
+    return MemberDiagnosis(
+        pod=member.name,
+        cause=finding.cause,
+        finding=finding.text,
+        way_out=way_out_of(finding.cause, member, stateful_set),
+        log=[without_passwords(line) for line in finding.log],
+    )
+
+
+def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
+    healthy = len(evidence.members) - len(failed)
+    if not failed:
+        unknown = evidence.majority.why_no_hashes
+        caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else ""
+        return EtcdDiagnosis(
+            cure=Cure.NONE_NEEDED, summary=f"All {_number(healthy)} members are healthy.{caveat}"
+        )
+    worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
+    cure = worst.cause.cure
+    conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause, CONCLUSIONS[cure])
+    if len(failed) > 1 and cure is Cure.REPLACE:
+        conclusion = "They have the quorum, and one member at a time can be replaced."
+    summary = " ".join([*_sentences(failed), f"The other {_number(healthy)} are healthy.", conclusion])
+    return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out)
+
+
+def _without_majority(evidence: Evidence, following: Mapping[str, MemberStatus]) -> EtcdDiagnosis:
+    """The quorum is lost only if the members that could not be asked would not restore it."""
+    failed = [
+        described(finding, member, evidence.stateful_set)
+        for member in evidence.members
+        # Without a majority, nobody can prove a member wrong that answers.
+        if not member.status and (finding := _why_failed(member, evidence, following))
+    ]
+    needed, total = quorum(len(evidence.members)), len(evidence.members)
+    not_asked = sum(member.could_not_be_asked or _is_ready_and_unasked(member) for member in evidence.members)
+    # A leader steps down when it has lost its quorum, so a member that follows another one vouches for a quorum.
+    leaders = {status.leader_id for status in following.values()}
+    is_led_from_outside = bool(leaders) and leaders.isdisjoint(
+        each.member_id for each in evidence.statuses.values()
+    )
+    if len(following) + not_asked >= needed or is_led_from_outside:
+        summary = " ".join([*_sentences(failed), "It is not known whether a majority follows one leader."])
+        return EtcdDiagnosis(cure=Cure.UNKNOWN, summary=summary, failed=failed)
+    lost = f"No majority of the {_number(total)} members follows one leader: the quorum is lost."
+    repairs = [f"{member.pod}: {member.way_out.sentence}" for member in failed if member.way_out]
+    way_out = WayOut(sentence=NO_QUORUM)
+    if repairs and total - len(failed) + len(repairs) >= needed:
+        way_out = WayOut(
+            sentence=f"the data may be intact, so try this before a restore. {'. '.join(repairs)}"
+        )
+    return EtcdDiagnosis(
+        cure=Cure.RESTORE, summary=" ".join([lost, *_sentences(failed)]), failed=failed, way_out=way_out
+    )
+
+
+def _explains_alarm(evidence: Evidence, wrong: Mapping[str, Finding]) -> bool:
+    """A leader raises the alarm for whoever has another hash than the leader, even if the leader is wrong."""
+    return bool(wrong) and have_different_data(evidence, largest_following(evidence.statuses))
+
+
+def _problem_of_survivors(
+    evidence: Evidence, survivors: Mapping[str, MemberStatus], *, explains_alarm: bool
+) -> tuple[str, WayOut] | None:
+    """Return what is wrong with the members that would stay, and its way out; None if nothing is."""
+    if have_different_data(evidence, survivors):
+        text = f"The data of {' and '.join(survivors)} differs, and no majority shows which is right."
+        return text, WayOut(sentence="a new member could copy a corrupt one: see docs/restore.md")
+    pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
+    alarms = [
+        alarm
+        for alarm in evidence.majority.alarms or []
+        if alarm.member_id in pods and not (alarm.alarm == CORRUPT and explains_alarm)
+    ]
+    if not alarms:
+        return None
+    named = ", ".join(f"{alarm.alarm} of {pods[alarm.member_id]}" for alarm in alarms)
+    sentence = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
+    if any(alarm.alarm == CORRUPT for alarm in alarms):
+        sentence = "the hashes show no member that differs: find out why the alarm was raised, then disarm it"
+    return f"etcd refuses writes because of an alarm: {named}.", WayOut(sentence=sentence)
+
+
+def _sentences(failed: list[MemberDiagnosis]) -> list[str]:
+    return [f"{member}." for member in failed]
+
+
+def _number(count: int) -> str:
+    return NUMBERS[count] if count < len(NUMBERS) else str(count)

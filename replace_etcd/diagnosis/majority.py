@@ -1,0 +1,91 @@
+"""Which members form the majority, and which member that answers they prove wrong; pure.
+
+Only a majority that follows one leader is the truth. A member outside of it, or with other data than the rest of it,
+has failed even if it is healthy by its own account.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Mapping
+
+from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
+from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.diagnosis.process import why_without_leader
+from replace_etcd.etcd.etcdctl import CORRUPT, NOBODY, MemberStatus
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.models.etcd_diagnosis import Cause
+
+Statuses = Mapping[str, MemberStatus]
+
+
+def largest_following(statuses: Statuses) -> dict[str, MemberStatus]:
+    """Return, by pod, the largest group of members that follow the same leader in the same cluster."""
+    groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
+    for pod, status in statuses.items():
+        if status.leader_id != NOBODY:
+            groups[status.cluster_id, status.leader_id][pod] = status
+    return max(groups.values(), key=len, default={})
+
+
+def why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuses) -> Finding:
+    """Return why a member that answers does not follow the leader of the majority."""
+    if not majority:
+        return why_without_leader(member)
+    theirs = next(iter(majority.values()))
+    leads_itself = status.leader_id == status.member_id
+    if status.cluster_id == theirs.cluster_id and not leads_itself:
+        return why_without_leader(member)
+    if status.cluster_id != theirs.cluster_id:
+        text = f"belongs to another cluster ({status.cluster_id}, while the majority has {theirs.cluster_id})"
+    else:
+        text = "leads a cluster of its own, as after --force-new-cluster"
+    revision = max(each.revision for each in majority.values())
+    if status.revision > revision:
+        # The others may have been wiped, and have formed a new, empty cluster: then this is the only copy of the data.
+        return Finding(
+            Cause.NEWER_DATA, f"{text}, and has more data (revision {status.revision}, not {revision})"
+        )
+    return Finding(Cause.OTHER_CLUSTER, f"{text}; what clients wrote to it is not in the majority's data")
+
+
+def proved_wrong(evidence: Evidence, majority: Statuses) -> dict[str, Finding]:
+    """Return, by pod, the voters whose data differs from that of a majority, or that an alarm CORRUPT names."""
+    needed = quorum(len(evidence.members))
+    fingerprints, what = _fingerprints(evidence, majority)
+    alarmed = {alarm.member_id for alarm in evidence.majority.alarms or [] if alarm.alarm == CORRUPT}
+    if len(set(fingerprints.values())) > 1:
+        usual, count = Counter(fingerprints.values()).most_common(1)[0]
+        versions = {majority[pod].version for pod, own in fingerprints.items() if own == usual}
+        alarm = ", alarm CORRUPT" if alarmed else ""
+        return {
+            pod: Finding(
+                Cause.DIFFERENT_DATA, f"has other data than the majority ({what} {own}, not {usual}{alarm})"
+            )
+            for pod, own in fingerprints.items()
+            # Releases of etcd have differed in what they hash.
+            if own != usual and count >= needed and majority[pod].version in versions
+        }
+    named = [pod for pod, status in majority.items() if status.member_id in alarmed]
+    if len(named) != 1 or len(majority) - 1 < needed:
+        return {}
+    text = "is named by the alarm CORRUPT, under which etcd refuses reads and writes"
+    return {named[0]: Finding(Cause.DIFFERENT_DATA, text)}
+
+
+def have_different_data(evidence: Evidence, pods: Statuses) -> bool:
+    """Whether these members are known to disagree about the data."""
+    return len(set(_fingerprints(evidence, pods)[0].values())) > 1
+
+
+def _fingerprints(evidence: Evidence, statuses: Statuses) -> tuple[dict[str, Hashable], str]:
+    """Return, by pod, a value that is equal for equal data, and the name of that value.
+
+    A member that has lost its newest writes cannot hash the others' revision. But members that have applied the same
+    Raft entries must have the same revision.
+    """
+    if hashes := evidence.majority.hashes:
+        return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"
+    voters = {pod: status for pod, status in statuses.items() if not status.learner}
+    was_tried = bool(evidence.majority.why_no_hashes)
+    if was_tried and len({status.raft_applied_index for status in voters.values()}) == 1:
+        return {pod: status.revision for pod, status in voters.items()}, "revision"
+    return {}, ""

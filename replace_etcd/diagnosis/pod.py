@@ -1,0 +1,168 @@
+"""Why a member does not answer, by what Kubernetes says about its pod, node and volumes; pure.
+
+The questions follow the life of a pod: created, scheduled, admitted by the kubelet, initialized, started. If the
+etcd container has started, `process.py` goes on.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.etcd_log import last_lines
+from replace_etcd.diagnosis.evidence import MemberEvidence
+from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.models.etcd_diagnosis import Cause
+
+IMAGE_REASONS = (
+    *("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"),
+    *("RegistryUnavailable", "SignatureValidationFailed"),
+)
+"""https://github.com/kubernetes/kubernetes/blob/master/pkg/kubelet/images/types.go"""
+BEING_CREATED = ("", "ContainerCreating", "PodInitializing")
+BACK_OFF = "CrashLoopBackOff"
+CREATION_EVENTS = {
+    "FailedMount": (Cause.VOLUME, "a volume cannot be mounted"),
+    "FailedAttachVolume": (Cause.VOLUME, "a volume cannot be attached"),
+    "FailedMapVolume": (Cause.VOLUME, "a volume cannot be mapped"),
+    "FileSystemResizeFailed": (Cause.VOLUME, "a file system cannot be resized"),
+    "FailedCreatePodSandBox": (Cause.NETWORK, "its sandbox cannot be created"),
+    "NetworkNotReady": (Cause.NETWORK, "the node's network is not ready"),
+}
+"""Why a container stays in ContainerCreating; any other warning is quoted as well."""
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A cause, and the clause that says it after the pod's name."""
+
+    cause: Cause
+    text: str
+    log: tuple[str, ...] = ()
+
+
+def why_not_started(member: MemberEvidence) -> Finding | None:
+    """Return what keeps the etcd container from running; None if it runs, or has run and ended."""
+    if member.node and not member.node.is_ready:
+        state = "was deleted" if member.node.is_deleted else "is not Ready"
+        return Finding(Cause.NODE_DOWN, f"is lost with its node: {member.node.name} {state}")
+    if member.pod is None:
+        why = (
+            f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
+            if member.events
+            else ""
+        )
+        return Finding(Cause.NO_POD, f"has no pod{why}")
+    return (
+        _terminating(member.pod)
+        or _unscheduled(member, member.pod)
+        or _rejected(member.pod)
+        or _initializing(member)
+        or _waiting(member, member.container_status)
+    )
+
+
+def _terminating(pod: Object) -> Finding | None:
+    metadata = pod["metadata"]
+    if not metadata.get("deletionTimestamp"):
+        return None
+    finalizers = ", ".join(metadata.get("finalizers") or [])
+    return Finding(
+        Cause.TERMINATING, "is being deleted" + (f" (finalizers: {finalizers})" if finalizers else "")
+    )
+
+
+def _unscheduled(member: MemberEvidence, pod: Object) -> Finding | None:
+    if pod["spec"].get("nodeName"):
+        return None
+    conditions = (pod.get("status") or {}).get("conditions") or []
+    scheduled = next((condition for condition in conditions if condition["type"] == "PodScheduled"), None)
+    if scheduled is None:
+        return Finding(Cause.STARTING, "waits for the scheduler")
+    text = (
+        f"cannot be scheduled ({quoted(scheduled.get('message') or scheduled.get('reason') or 'no reason')})"
+    )
+    if member.node and member.node.taints:
+        text += f"; its volume is on {member.node.name}, which has the taints {', '.join(member.node.taints)}"
+    return Finding(Cause.UNSCHEDULABLE, text)
+
+
+def _rejected(pod: Object) -> Finding | None:
+    """The kubelet has evicted the pod, or has not admitted it; the StatefulSet creates it again and again."""
+    status = pod.get("status") or {}
+    if status.get("phase") != "Failed" or not status.get("reason"):
+        return None
+    return Finding(Cause.REJECTED_BY_NODE, f"was ended by its node ({_reason_of(status)})")
+
+
+def _initializing(member: MemberEvidence) -> Finding | None:
+    status = member.unfinished_init_container
+    if not status:
+        return None
+    name, state = status["name"], status.get("state") or {}
+    ended = state.get("terminated") or (status.get("lastState") or {}).get("terminated")
+    if finding := _waiting(member, status):
+        return finding
+    log = tuple(last_lines(member.logs.current or member.logs.previous))
+    if ended and ended.get("exitCode"):
+        said = f": {quoted(log[-1])}" if log else ""
+        text = f"does not start: its init container {name} fails ({ending_of(ended)}{said})"
+        return Finding(Cause.INIT_CONTAINER, text, log)
+    return Finding(Cause.STARTING, f"waits for its init container {name}", log)
+
+
+def _waiting(member: MemberEvidence, status: Object) -> Finding | None:
+    """Every reason for waiting but the back-off after a crash is the kubelet's, and has nothing to do with the data."""
+    state = status.get("state") or {}
+    if "running" in state or "terminated" in state:
+        return None
+    waiting = state.get("waiting") or {}
+    reason = waiting.get("reason", "")
+    if reason == BACK_OFF:
+        return None
+    if reason in IMAGE_REASONS:
+        said = _pull_error(member) or _reason_of(waiting)
+        return Finding(
+            Cause.IMAGE, f"does not start: the image {status.get('image')} cannot be pulled ({said})"
+        )
+    if reason not in BEING_CREATED:
+        text = f"does not start: its container {status['name']} cannot be started ({_reason_of(waiting)})"
+        return Finding(Cause.CONTAINER, text)
+    obstacles = [event for event in member.events if event.get("reason") not in _NO_OBSTACLES]
+    if not obstacles:
+        return Finding(Cause.STARTING, "is starting")
+    cause, text = CREATION_EVENTS.get(obstacles[-1].get("reason", ""), (Cause.CONTAINER, "the kubelet warns"))
+    return Finding(cause, f"does not start: {text} ({_reason_of(obstacles[-1])})")
+
+
+_NO_OBSTACLES = (
+    "FailedScheduling",
+    "DNSConfigForming",
+    "MissingClusterDNS",
+    "Unhealthy",
+    "Killing",
+    "BackOff",
+)
+"""Warnings about an earlier stage of the pod, or that do not keep a container from starting."""
+
+
+def _pull_error(member: MemberEvidence) -> str:
+    """During the back-off, kubelets before 1.32 have the registry's words only in an Event."""
+    failures = [event["message"] for event in member.events if event["message"].startswith("Failed to pull")]
+    return quoted(failures[-1]) if failures else ""
+
+
+def _reason_of(state: Object) -> str:
+    return quoted(": ".join(state[key] for key in ("reason", "message") if state.get(key)))
+
+
+def ending_of(terminated: Object) -> str:
+    """Say how a container has ended, in the kubelet's words."""
+    reason = terminated.get("reason", "")
+    code = f"exit code {terminated.get('exitCode')}"
+    return code if reason in ("", "Error", "Completed") else f"{reason}, {code}"
+
+
+def seconds_running(member: MemberEvidence, now: datetime) -> float:
+    """Return how long the etcd container has been running; infinity if the kubelet does not say."""
+    started = ((member.container_status.get("state") or {}).get("running") or {}).get("startedAt")
+    return (now - datetime.fromisoformat(started)).total_seconds() if started else float("inf")
