@@ -1,7 +1,6 @@
-"""What people leave in a StatefulSet: each is refused by name, and its way out, run as it is written, mends it."""
+"""What people leave in a StatefulSet: probes and a partition, each through a whole replacement."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -12,65 +11,12 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.temporal.replacements import attempt
 from tests.support.attack import newer_etcd
 from tests.support.lab.kubectl import Kubectl
-from tests.support.other_objects import named, refused, said_of
-from tests.support.preflight_in_lab import Looking, looking
-from tests.support.scene import NAMESPACE, REAL, WITHIN, nothing_lost, replaced, scene_of
+from tests.support.other_objects import said_of
+from tests.support.scene import NAMESPACE, WITHIN, nothing_lost, replaced, scene_of
 from tests.support.waiting import until
-from tests.support.way_out import carry_out, commands_in
+from tests.support.way_out import commands_in
 
 STRATEGIC = "application/strategic-merge-patch+json"
-STATE = "ETCD_INITIAL_CLUSTER_STATE"
-SETTINGS = named("settings-of-etcd") | {"data": {STATE: "existing"}}
-FROM_SETTINGS = {"envFrom": [{"configMapRef": {"name": "settings-of-etcd"}}]}
-FLAG = "flag --initial-cluster-state"
-REJOIN = "etcdctl member remove $1 && etcdctl member add $1"
-
-
-async def edit(look: Looking, container: dict[str, Any], **spec: Any) -> None:
-    """Edit the etcd container, and the rest of the pod template, as `kubectl patch` does."""
-    template = {"spec": {"containers": [{"name": "kube-etcd", **container}], **spec}}
-    body = {"spec": {"template": template}}
-    await look.admin.patch("statefulsets", "kube-etcd", body, NAMESPACE, content_type=STRATEGIC)
-
-
-async def arguments(look: Looking) -> list[str]:
-    found = await look.admin.get("statefulsets", "kube-etcd", NAMESPACE)
-    words: list[str] = found["spec"]["template"]["spec"]["containers"][0]["args"]
-    return words
-
-
-@pytest.mark.needs("minutes", "kubectl")
-@pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=pytest.mark.needs("time")), REAL])
-async def test_each_is_named_and_its_way_out_mends_it(tmp_path: Path, kubernetes: str) -> None:
-    lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": ("on-delete",)})
-    async with looking(lab) as look:
-        await look.admin.create("configmaps", SETTINGS, NAMESPACE)
-        await look.lab.destroy("kube-etcd-1", "corrupt-wal")
-
-        async def mended(*names: str) -> None:
-            plan = await look.plan()
-            assert refused(plan) == set(names)
-            for name in names:
-                await carry_out(plan, name, look.lab.kubeconfig, tmp_path)
-            assert (await look.plan()).pins is not None
-
-        forced = {"command": ["etcd", "--force-new-cluster"]}
-        rejoin = {"name": "rejoin", "image": "x", "command": ["/bin/sh", "-c", REJOIN]}
-        await edit(look, {"env": [{"name": STATE, "value": "existing"}], **forced}, initContainers=[rejoin])
-        await mended("etcd options", "--force-new-cluster", "membership")
-
-        await edit(look, FROM_SETTINGS)
-        plan = await look.plan()
-        assert "ConfigMap settings-of-etcd" in said_of(plan, "etcd options")[1]
-        assert refused(plan) == {"etcd options"}
-        without = [word for word in await arguments(look) if "cluster-state" not in word]
-        await edit(look, {"args": without})
-        assert "'existing' in ConfigMap settings-of-etcd" in said_of(await look.plan(), FLAG)[1]
-        await look.admin.patch("configmaps", "settings-of-etcd", {"data": {STATE: None}}, NAMESPACE)
-        await mended(FLAG)
-        verdict, evidence = said_of(await look.plan(), "no rollout")
-        assert verdict is Verdict.WARN
-        assert "only in what matters when a member starts" in evidence
 
 
 @pytest.mark.needs("minutes", "kubectl", "etcd-3.5")

@@ -1,33 +1,64 @@
-"""Carries out what a refusal names as its way out, as a person would paste it."""
+"""Carries out a way out as a person would paste it, and keeps account of which ways out a test carries out.
 
+A way out is named by the function that builds it: "preflight.rollout._way_back". Each one with commands needs a `Row`
+(tests/e2e/test_ways_out.py), or `@carries_out(...)` on a test or a situation; tests/unit/test_ways_out.py checks that.
+"""
+
+import asyncio
+import os
 import shlex
+import sys
 from pathlib import Path
 
-from replace_etcd.models.plan import Plan
-from tests.support.lab.kubectl import Kubectl
+from lab.binaries import control_plane_folder
+from replace_etcd.models.advice_text import is_command, lines_of
+from tests.support.lab.kubectl import KubectlError
+
+WITHIN = 240.0
 
 
-def way_out_of(plan: Plan, name: str) -> str:
-    """The way out of one check, whatever its verdict."""
-    (check,) = [check for check in plan.checks if check.name == name]
-    return check.way_out
+def carries_out(*ways_out):
+    """Declare that a test pastes the commands of these ways out while a member is down, and gets further."""
+    assert ways_out
+    return lambda test: test
 
 
-def commands_in(text: str) -> list[list[str]]:
-    """The commands of kubectl in a text, each up to the next semicolon, read as a shell does."""
-    lexer = shlex.shlex(text[text.index("kubectl ") :], posix=True, punctuation_chars=";")
-    lexer.whitespace_split = True
-    commands: list[list[str]] = [[]]
-    for word in lexer:
-        if word == ";":
-            commands.append([])
-        else:
-            commands[-1].append(word)
-    return [words[1:] for words in commands if words and words[0] == "kubectl"]
+def check_of(plan, name):
+    """One check, whatever its verdict."""
+    found = [check for check in plan.checks if check.name == name]
+    assert len(found) == 1, f"{name}: {plan.refusals}"
+    return found[0]
 
 
-async def carry_out(plan: Plan, name: str, kubeconfig: Path, home: Path) -> None:
-    """Run the commands of a way out."""
-    kubectl = Kubectl(kubeconfig, "", home)
-    for words in commands_in(way_out_of(plan, name)):
-        await kubectl(*words)
+def command_lines(text):
+    """The commands in the reason of a hold, in `left`, or in what the command line has printed."""
+    lines = [line for row in text.splitlines() for line in lines_of(row.strip())]
+    return [line for line in lines if is_command(line)]
+
+
+def commands_in(text):
+    """The arguments of each kubectl command in a text."""
+    return [shlex.split(line)[1:] for line in command_lines(text) if line.startswith("kubectl ")]
+
+
+async def paste(commands, kubeconfig: Path, home: Path, **environment):
+    """Run each command in a shell; `KubectlError` with what it said if one fails. `KUBE_EDITOR` stands for a person."""
+    assert commands, "the way out has no commands"
+    folders = [control_plane_folder(), Path(sys.executable).parent, os.environ["PATH"]]
+    own = {"HOME": str(home), "KUBECONFIG": str(kubeconfig), "PATH": os.pathsep.join(map(str, folders))}
+    for command in commands:
+        process = await asyncio.create_subprocess_shell(
+            command,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+            env=own | environment,
+        )
+        output, _ = await asyncio.wait_for(process.communicate(), WITHIN)
+        if process.returncode != 0:
+            raise KubectlError(f"{command}\n{output.decode()}")
+
+
+async def carry_out(plan, name, kubeconfig: Path, home: Path, **environment):
+    """Paste the commands of one check."""
+    await paste(check_of(plan, name).commands, kubeconfig, home, **environment)

@@ -1,0 +1,321 @@
+"""Each way out is pasted into a shell while a member is down: no survivor restarts, and the plan gets further."""
+
+import json
+
+import pytest
+
+from lab import fixture
+from lab.options import LabOptions
+from replace_etcd.kubernetes.headless_service import way_to_restore, widen_by_kubectl
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.result import Outcome, ReplacementResult
+from tests.support.admission import admit_again, deny
+from tests.support.lab.kubectl import Kubectl, KubectlError
+from tests.support.meddling import into_the_drain, let_it_drain
+from tests.support.other_objects import named
+from tests.support.records import record
+from tests.support.scene import NAMESPACE, REAL, replaced, scene_of
+from tests.support.script import PINS
+from tests.support.waiting import until
+from tests.support.way_out import carries_out, carry_out, paste
+from tests.support.way_out_table import ON_DELETE, Row, judged_bench, play
+
+pytestmark = [pytest.mark.needs("kubectl", "namespaces"), pytest.mark.parametrize("kubernetes", [REAL])]
+
+STATE = "ETCD_INITIAL_CLUSTER_STATE"
+FLAG = "flag --initial-cluster-state"
+REJOIN = "etcdctl member remove $1; etcdctl member add $1"
+OPTIONS = "etcd-options"
+RECORD = "kube-etcd-replacement"
+
+
+async def succeeds(command):
+    try:
+        await command
+    except KubectlError:
+        return False
+    return True
+
+
+async def learner_without_a_pod(bench):
+    """etcd adds a member only while every member answers, so this is the first row."""
+    etcdctl = ["exec", "kube-etcd-0", "--", "etcdctl", *fixture.etcdctl_options(LabOptions(), "kube-etcd-0")]
+    add = ["member", "add", "kube-etcd-3", "--learner", "--peer-urls=https://kube-etcd-3.kube-etcd:2380"]
+    await until(lambda: succeeds(bench.kubectl(*etcdctl, *add)))
+
+
+async def as_it_is(bench):
+    """The survivors have started with the lab."""
+
+
+async def flag_and_variable(bench):
+    await bench.edit(env=[{"name": STATE, "value": "existing"}])
+
+
+async def flag_and_config_map(bench):
+    await bench.create("configmaps", named("settings") | {"data": {STATE: "existing"}})
+    await bench.edit(envFrom=[{"configMapRef": {"name": "settings"}}])
+
+
+async def variables_of_a_secret(bench):
+    await bench.create("secrets", named("settings"))
+    await bench.edit(envFrom=[{"secretRef": {"name": "settings"}}])
+
+
+async def force_new_cluster(bench):
+    await bench.edit(command=["etcd", "--force-new-cluster"])
+
+
+async def init_container_rejoins(bench):
+    await bench.edit({"initContainers": [{"name": "rejoin", "image": "x", "command": ["sh", "-c", REJOIN]}]})
+
+
+async def no_flag(bench):
+    await bench.edit(args=[word for word in await bench.arguments() if "cluster-state" not in word])
+
+
+async def flag_twice(bench):
+    await bench.edit(args=[*await bench.arguments(), "--initial-cluster-state=existing"])
+
+
+async def initial_cluster_lacks_a_member(bench):
+    words = await bench.arguments()
+    await bench.edit(args=[w.rpartition(",")[0] if w.startswith("--initial-cluster=") else w for w in words])
+
+
+async def impatient_probe(bench):
+    await bench.edit(livenessProbe={"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1})
+
+
+async def service_names_ready_pods(bench):
+    await bench.admin.patch("services", "kube-etcd", {"spec": {"publishNotReadyAddresses": None}}, NAMESPACE)
+    bench.without_rights_on("services")
+
+
+async def controller_applies_the_strategy(bench):
+    strategy = (await bench.stateful_set())["spec"]["updateStrategy"]
+    applied = {
+        "apiVersion": "apps/v1",
+        "kind": "StatefulSet",
+        **named("kube-etcd"),
+        "spec": {"updateStrategy": strategy},
+    }
+    await bench.kubectl(
+        "apply", "--server-side", "--field-manager=argocd-controller", "-f-", feed=json.dumps(applied)
+    )
+
+
+async def pod_is_not_admitted(bench):
+    await deny(bench.admin, "tonight", "CREATE", "pods", message="no new pods tonight")
+
+    async def is_denied():
+        return not await succeeds(bench.kubectl("run", "trial", "--image=x", "--dry-run=server"))
+
+    await until(is_denied)
+    await bench.kubectl("delete", "pod", bench.failed)
+
+
+async def admit_pods(bench):
+    await admit_again(bench.admin, "tonight")
+    await until(lambda: succeeds(bench.kubectl("run", "trial", "--image=x", "--dry-run=server")))
+
+
+async def scaled_to_two(bench):
+    await bench.kubectl("scale", "statefulset/kube-etcd", "--replicas=2")
+    await bench.kubectl("wait", "--for=delete", f"pod/{bench.failed}", "--timeout=60s")
+
+
+async def fleet_is_stopped(bench):
+    await bench.create("configmaps", named("replace-etcd-stop"), "kube-system")
+
+
+async def record_is_taken_by_hand(bench):
+    ended = record(Phase.PROTECTING, pins=None, backup=None, outcome=Outcome.INTERRUPTED)
+    await bench.create(
+        "configmaps", named(RECORD) | {"data": ended.to_data() | {"taken-over-by-hand": "ann"}}
+    )
+
+
+async def record_of_a_deleted_etcd(bench):
+    pins = PINS.model_copy(update={"replica": "gone-1"})
+    await bench.create(
+        "configmaps", named(RECORD) | {"data": record(pins=pins, outcome=Outcome.INTERRUPTED).to_data()}
+    )
+
+
+async def template_that_no_pod_has(bench):
+    """The previous revision is the failed pod's, and not the survivors'."""
+    await bench.edit(env=[{"name": "TRIED", "value": "first"}])
+    await bench.recreate_failed_pod()
+    await bench.edit(env=[{"name": "TRIED", "value": "second"}])
+
+
+QUICK = [
+    Row("preflight.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
+    Row("preflight.rollout._way_back", "no rollout", template_that_no_pod_has),
+]
+OTHERS = [
+    Row(
+        "preflight.membership.refuse_members_without_pod",
+        "every member has a pod",
+        learner_without_a_pod,
+        begins_whole=True,
+    ),
+    Row("preflight.recent_starts.check_starts", "survivors' last start", as_it_is, only_reads=True),
+    Row("preflight.etcd_start._set_once", "etcd options", flag_and_variable),
+    Row("preflight.etcd_start._set_once", "etcd options", flag_and_config_map),
+    Row("preflight.etcd_start._list_variables", "etcd options", variables_of_a_secret, only_reads=True),
+    Row("preflight.etcd_start._other_membership_changes", "membership", init_container_rejoins),
+    Row("preflight.objects._set_flag", FLAG, no_flag),
+    Row("preflight.objects._set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"),
+    Row("preflight.membership._set_initial_cluster", "--initial-cluster", initial_cluster_lacks_a_member),
+    Row("preflight.new_member._probes", "probes of new pods", impatient_probe),
+    Row("preflight.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
+    Row("preflight.managers._remove_ownership", "no other manager", controller_applies_the_strategy),
+    Row("preflight.objects._refuse_too_few", "StatefulSet", scaled_to_two),
+    Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
+    Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
+    Row("preflight.resume._give_back", "no other replacement", record_is_taken_by_hand),
+]
+SLOW = [
+    Row(
+        "kubernetes.missing_pod.way_to_create",
+        "every replica has a pod",
+        pod_is_not_admitted,
+        repair=admit_pods,
+    ),
+]
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        pytest.param(QUICK, id="quick"),
+        pytest.param(OTHERS, id="others", marks=pytest.mark.needs("minutes")),
+        pytest.param(SLOW, id="slow", marks=pytest.mark.needs("time")),
+    ],
+)
+async def test_each_way_out_lets_the_plan_get_further(tmp_path, kubernetes, rows):
+    """The last pod fails, so that scaling down stops no survivor."""
+    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
+    async with judged_bench(options, "kube-etcd-2", tmp_path) as bench:
+        await play(bench, rows)
+
+
+async def change_options(bench, **data):
+    before = (await bench.admin.get("configmaps", OPTIONS, NAMESPACE))["data"]
+    await bench.admin.patch("configmaps", OPTIONS, {"data": data}, NAMESPACE)
+    restored = {"data": {key: before.get(key) for key in data}}
+    bench.undo.push_async_callback(bench.admin.patch, "configmaps", OPTIONS, restored, NAMESPACE)
+
+
+async def flag_for_a_variable_in_use(bench):
+    await bench.edit(args=["--data-dir=/var/lib/etcd"])
+
+
+async def config_map_forces_a_new_cluster(bench):
+    await change_options(bench, ETCD_FORCE_NEW_CLUSTER="true")
+
+
+async def config_map_has_no_state(bench):
+    await change_options(bench, **{STATE: "unheard-of"})
+
+
+async def config_map_lacks_a_member(bench):
+    await change_options(bench, ETCD_INITIAL_CLUSTER="kube-etcd-0=https://kube-etcd-0.kube-etcd:2380")
+
+
+async def name_of_the_copy_is_taken(bench):
+    await bench.create("configmaps", named(f"{RECORD}-options"))
+
+
+WITH_A_CONFIG_MAP = [
+    Row(
+        "preflight.etcd_start._remove_flags",
+        "etcd options",
+        flag_for_a_variable_in_use,
+        editor="/- --data-dir=/d",
+    ),
+    Row("preflight.etcd_start._unforce_config_map", "--force-new-cluster", config_map_forces_a_new_cluster),
+    Row("preflight.objects._set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
+    Row("preflight.membership._set_initial_cluster", "--initial-cluster", config_map_lacks_a_member),
+    Row("preflight.objects._delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
+]
+
+
+@pytest.mark.needs("time")
+async def test_each_way_out_for_options_in_a_config_map(tmp_path, kubernetes):
+    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("options-in-config-map",))
+    async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
+        await play(bench, WITH_A_CONFIG_MAP)
+
+
+@pytest.mark.needs("time")
+@carries_out("preflight.rollout._stop_rollout", "kubernetes.headless_service.way_to_restore")
+async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, kubernetes):
+    """The controller is stopped at the moment before it would delete kube-etcd-2."""
+    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
+    async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
+        kubeconfig = bench.lab.kubeconfig
+        await bench.damage()
+        await bench.edit({"terminationGracePeriodSeconds": 7})
+        await bench.settled()
+        await bench.lab.control_plane("kill", "kube-controller-manager")
+        await bench.set_strategy({"type": "RollingUpdate"})
+        await carry_out(await bench.look.plan(), "no rollout", kubeconfig, tmp_path)
+        await bench.lab.control_plane("start", "kube-controller-manager")
+        await bench.settled()
+        assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
+
+        pins = (await bench.look.pins()).model_copy(update={"service_to_widen": "kube-etcd"})
+        await paste([widen_by_kubectl(pins), *way_to_restore(pins).commands], kubeconfig, tmp_path)
+        assert (
+            "publishNotReadyAddresses"
+            not in (await bench.admin.get("services", "kube-etcd", NAMESPACE))["spec"]
+        )
+        await bench.look.pins()
+
+
+@pytest.mark.needs("time")
+@carries_out("preflight.resume._wait_or_cancel", "preflight.objects._finish_first")
+async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
+    async with scene_of(LabOptions(kubernetes=kubernetes), tmp_path) as scene:
+        kubeconfig, address = scene.lab.kubeconfig, scene.client.service_client.config.target_host
+        kubectl = Kubectl(kubeconfig, NAMESPACE, tmp_path)
+
+        async def plan_of_another_run(**fields):
+            handle = await scene.client.start_workflow(
+                "ReplaceEtcdReplica",
+                {"user_cluster": NAMESPACE, **fields},
+                id="another",
+                task_queue="replace-etcd",
+                result_type=ReplacementResult,
+            )
+            return (await scene.result(handle)).plan
+
+        await scene.destroy()
+        first = await into_the_drain(scene)
+        plan = await plan_of_another_run()
+        await carry_out(plan, "no other replacement", kubeconfig, tmp_path, TEMPORAL_ADDRESS=address)
+
+        async def is_cancelled():
+            return (await first.describe()).status.name == "CANCELED"
+
+        await until(is_cancelled, 240)
+        await let_it_drain(scene)
+        pins = (await plan_of_another_run(dry_run=True)).pins
+        assert pins is not None
+
+        unfinished = record(
+            Phase.PROTECTING, pins=pins, member_id=pins.member_id, backup=None, outcome=Outcome.INTERRUPTED
+        )
+        other = await kubectl.get("statefulset", "kube-etcd")
+        for body in (
+            {"apiVersion": "v1", "kind": "ConfigMap", **named(RECORD), "data": unfinished.to_data()},
+            other | named("other") | {"spec": other["spec"] | {"replicas": 0}},
+        ):
+            await kubectl("create", "-f-", feed=json.dumps(body))
+        plan = await plan_of_another_run(stateful_set="other")
+        await carry_out(plan, "StatefulSet", kubeconfig, tmp_path, TEMPORAL_ADDRESS=address)
+        handle = scene.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult)
+        replaced(await scene.result(handle), await scene.judgement())

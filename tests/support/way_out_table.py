@@ -1,0 +1,209 @@
+"""Plays rows of ways out in turn on one lab that has a member down, a writer and the judge.
+
+A row produces a situation. The commands of the check that it names are pasted, and that check must be satisfied then.
+The StatefulSet has `RollingUpdate` with a partition above all pods: a row can edit the template without a restart, and
+a way out that edits it without `OnDelete` is found all the same.
+"""
+
+import inspect
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from unittest import mock
+
+from lab.kube_client import ApiError
+from replace_etcd.models.plan import Verdict
+from replace_etcd.models.way_out import WayOut
+from tests.support.lab.kubectl import Kubectl
+from tests.support.preflight_in_lab import looking
+from tests.support.scene import NAMESPACE, nothing_lost
+from tests.support.waiting import until
+from tests.support.way_out import check_of, paste
+
+STRATEGIC = "application/strategic-merge-patch+json"
+ON_DELETE = {"type": "OnDelete"}
+HELD_BACK = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
+
+
+@dataclass(frozen=True)
+class Row:
+    """One situation, and the way out that the plan gives for it."""
+
+    way_out: str
+    """The function that builds it, as in `tests.support.way_out`."""
+    check: str
+    produce: Callable[["Bench"], Awaitable[None]]
+    """Template and strategy are restored after the row; anything else by `bench.undo`."""
+    editor: str = ""
+    """A script of sed that does what the sentence asks of the person in `kubectl edit`."""
+    repair: Callable[["Bench"], Awaitable[None]] | None = None
+    """What else the sentence asks for, before the commands."""
+    only_reads: bool = False
+    """Whether the commands only show something, so that the plan stays the same."""
+    begins_whole: bool = False
+    """Whether the member fails only after the situation is produced; for the first row of a table."""
+    request: dict = field(default_factory=dict)
+
+
+class Bench:
+    """The lab, and the helpers with which a row produces its situation."""
+
+    def __init__(self, look, failed, home):
+        self.look, self.admin, self.lab, self.failed, self.home = look, look.admin, look.lab, failed, home
+        self.kubectl = Kubectl(look.lab.kubeconfig, NAMESPACE, home)
+        self.undo = AsyncExitStack()
+        self._is_damaged = False
+
+    async def damage(self):
+        """Damage the member, unless a row has done so."""
+        if not self._is_damaged:
+            await self.lab.destroy(self.failed, "corrupt-wal")
+        self._is_damaged = True
+
+    async def stateful_set(self):
+        return await self.admin.get("statefulsets", "kube-etcd", NAMESPACE)
+
+    async def patch(self, change):
+        """A JSON patch or a strategic merge patch of the StatefulSet."""
+        kind = None if isinstance(change, list) else STRATEGIC
+        await self.admin.patch("statefulsets", "kube-etcd", change, NAMESPACE, content_type=kind)
+
+    async def set_strategy(self, strategy):
+        await self.patch([{"op": "replace", "path": "/spec/updateStrategy", "value": strategy}])
+
+    async def edit(self, spec=None, **container):
+        """Merge fields into the pod template and its etcd container."""
+        pod = {"containers": [{"name": "kube-etcd", **container}], **(spec or {})}
+        await self.patch({"spec": {"template": {"spec": pod}}})
+
+    async def arguments(self):
+        return (await self.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
+
+    async def create(self, resource, body, namespace=NAMESPACE):
+        """An object that is gone after the row, if the way out has not deleted it."""
+
+        async def delete():
+            try:
+                await self.admin.delete(resource, body["metadata"]["name"], namespace)
+            except ApiError as error:
+                if error.code != 404:
+                    raise
+
+        await self.admin.create(resource, body, namespace)
+        self.undo.push_async_callback(delete)
+
+    async def settled(self):
+        """Wait until the controller has seen the StatefulSet."""
+
+        async def observed():
+            found = await self.stateful_set()
+            return found["status"]["observedGeneration"] == found["metadata"]["generation"]
+
+        await until(observed)
+
+    async def failed_pod_has_crashed(self):
+        """Wait until the failed member has a pod again, in which etcd has ended."""
+
+        async def crashed():
+            pod = await self.admin.find("pods", self.failed, NAMESPACE)
+            if pod is None or "deletionTimestamp" in pod["metadata"]:
+                return False
+            statuses = pod["status"].get("containerStatuses") or []
+            return any(each["restartCount"] and not each["ready"] for each in statuses)
+
+        await until(crashed)
+
+    async def recreate_failed_pod(self):
+        """Give the failed pod the current template."""
+        await self.set_strategy(ON_DELETE)
+        await self.settled()
+        await self.kubectl("delete", "pod", self.failed)
+        await self.failed_pod_has_crashed()
+        await self.set_strategy(HELD_BACK)
+
+    def without_rights_on(self, resource):
+        """Let the preflight find that the worker has no right on a resource, until the row ends."""
+        permitted = self.look.cluster.permitted
+
+        async def limited(verb, group, plural, *others, **named):
+            return plural != resource and await permitted(verb, group, plural, *others, **named)
+
+        self.undo.enter_context(mock.patch.object(self.look.cluster, "permitted", limited))
+
+
+@asynccontextmanager
+async def judged_bench(options, failed, home):
+    """A bench under a writer; at its end no survivor has restarted, and no write is lost."""
+    async with looking(options) as look:
+        bench = Bench(look, failed, home)
+        await bench.set_strategy(HELD_BACK)
+        await look.lab.start_traffic()
+        yield bench
+        await look.lab.stop_traffic()
+        nothing_lost(await look.lab.report())
+
+
+async def play(bench, rows):
+    """Play the rows in turn; an error names its row."""
+    for row in rows:
+        template = (await bench.stateful_set())["spec"]["template"]
+        try:
+            async with bench.undo:
+                await _play(bench, row)
+        except Exception as error:
+            error.add_note(f"in the row of {row.way_out}: {row.produce.__name__}")
+            raise
+        await _restore(bench, template)
+
+
+async def _play(bench, row):
+    if not row.begins_whole:
+        await bench.damage()
+    await row.produce(bench)
+    await bench.damage()
+    plan, built = await _plan(bench, row)
+    check = check_of(plan, row.check)
+    assert (row.way_out, check.commands) in built, check
+    if row.repair:
+        await row.repair(bench)
+    for command in check.commands:
+        before = await _inputs_of_pods(bench)
+        await paste([command], bench.lab.kubeconfig, bench.home, KUBE_EDITOR=f"sed -i '{row.editor}'")
+        if await _inputs_of_pods(bench) != before:
+            assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE, command
+    if row.only_reads:
+        return
+    await bench.failed_pod_has_crashed()
+    again, _ = await _plan(bench, row)
+    assert again.pins is not None, again.refusals
+    assert check.verdict is Verdict.REFUSE or check_of(again, row.check).verdict is Verdict.OK
+
+
+async def _inputs_of_pods(bench):
+    """The template and its ConfigMaps: a change of either may start a rollout."""
+    template = (await bench.stateful_set())["spec"]["template"]
+    config_maps = await bench.admin.list("configmaps", NAMESPACE)
+    return template, [
+        each.get("data") for each in config_maps if f"'{each['metadata']['name']}'" in str(template)
+    ]
+
+
+async def _plan(bench, row):
+    """The plan, and each way out that was built for it, as its function and its commands."""
+    await bench.settled()
+    built, construct = [], WayOut.__init__
+
+    def noted(self, **fields):
+        caller = inspect.currentframe().f_back
+        module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
+        built.append((f"{module}.{caller.f_code.co_name}", fields.get("commands")))
+        construct(self, **fields)
+
+    with mock.patch.object(WayOut, "__init__", noted):
+        return await bench.look.plan(**row.request), built
+
+
+async def _restore(bench, template):
+    changes = {"/spec/updateStrategy": HELD_BACK, "/spec/template": template}
+    await bench.patch([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
+    await bench.settled()
