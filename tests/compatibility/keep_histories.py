@@ -1,70 +1,18 @@
-"""A plugin of pytest that keeps histories of the workflows that tests run.
+"""Chooses among recorded histories: `python -m tests.compatibility.keep_histories VERSION FOLDER`.
 
-    python -m pytest -p tests.compatibility.keep_histories tests/workflows tests/cli/test_doctor.py
-
-Each is named after the test in which it ended. Only histories are kept that have two successive events which no kept
-history has yet. They are binary, since reading Temporal's JSON takes longer than a replay.
+Each replay costs time in every test run, so a history is kept only if it adds something: a feature that this release
+has no example of yet, or two successive events that no history of any release has.
 """
 
 import io
-import json
-import os
-import re
+import sys
 import tarfile
-from importlib.metadata import version
 from itertools import pairwise
 from pathlib import Path
 
-from google.protobuf.timestamp_pb2 import Timestamp
-from temporalio.api.filter.v1 import StartTimeFilter
-from temporalio.api.history.v1 import History
-from temporalio.api.workflowservice.v1 import ListClosedWorkflowExecutionsRequest
-from temporalio.client import WorkflowHistory
-from temporalio.worker import Worker
+from tests.compatibility.kept import HISTORIES, RELEASES, attributes, features, histories_of, history
 
-FOLDER = Path(__file__).parent / "histories"
-OF_THE_MACHINE = {"stackTrace", "identity", "workerVersion"}
-MOST = 1000
-
-found = {}
-end_worker = Worker.__aexit__
-
-
-async def read_and_end(worker, *error):
-    """Before a worker ends, read the histories that have ended on its server."""
-    client = worker.client
-    always = StartTimeFilter(earliest_time=Timestamp(), latest_time=Timestamp(seconds=2**32))
-    request = ListClosedWorkflowExecutionsRequest(
-        namespace=client.namespace, start_time_filter=always, maximum_page_size=MOST
-    )
-    for run in (await client.workflow_service.list_closed_workflow_executions(request)).executions:
-        if run.execution.run_id not in found:
-            found[run.execution.run_id] = await read(client, run.execution)
-    await end_worker(worker, *error)
-
-
-async def read(client, execution):
-    """Its history, from which it can be replayed."""
-    handle = client.get_workflow_handle(execution.workflow_id, run_id=execution.run_id)
-    history = without_places(json.loads((await handle.fetch_history()).to_json()))
-    read = WorkflowHistory.from_json(_name(), history)
-    # A replay takes the run id from here, where a reset has left that of the run before.
-    started = read.events[0].workflow_execution_started_event_attributes
-    started.original_execution_run_id = execution.run_id
-    return read
-
-
-def _name():
-    """The test that runs, as a file name."""
-    test = os.environ["PYTEST_CURRENT_TEST"].rpartition("::")[2].rpartition(" ")[0]
-    return re.sub(r"[^a-z0-9]+", "_", test.removeprefix("test_").lower()).strip("_")[:100]
-
-
-def without_places(node):
-    """Stack traces and identities name the machine; a replay does not read them."""
-    if isinstance(node, dict):
-        return {key: without_places(value) for key, value in node.items() if key not in OF_THE_MACHINE}
-    return [without_places(item) for item in node] if isinstance(node, list) else node
+FROM_THE_LAB = "lab_"
 
 
 def pairs(history):
@@ -89,32 +37,32 @@ def pairs(history):
     return {*pairwise(events), (started.workflow_type.name, events[-1])}
 
 
-def kept():
-    """The histories of all releases, by name."""
-    histories = {}
-    for path in sorted(FOLDER.iterdir()):
-        with tarfile.open(path) as archive:
-            for member in archive:
-                name = f"{path.name.removesuffix('.tar.xz')} {member.name}"
-                events = History.FromString(archive.extractfile(member).read()).events
-                histories[name] = WorkflowHistory(name, events)
-    return histories
+def what_it_shows(name, content):
+    """Each replacement in the lab counts, since its pins have other optional fields."""
+    recorded = history(name, content)
+    if attributes(recorded, "workflow_execution_continued_as_new"):
+        return set()  # its test has lowered the limit of events; the history that follows it does replay
+    shown = features(recorded)
+    if name.startswith(FROM_THE_LAB) and "activity remove_member" in shown:
+        shown.add(name)
+    return shown | pairs(recorded)
 
 
-def pytest_configure():
-    """Only as a plugin: a test reads the kept histories by this module, too."""
-    Worker.__aexit__ = read_and_end
+def main(version, folder):
+    """Always take the history that adds the most, until none adds anything; real activities go before scripted ones."""
+    earlier = [each for release in RELEASES if release != version for each in histories_of(release).values()]
+    known = set().union(*map(pairs, earlier))
+    left = {
+        path: what_it_shows(path.stem, path.read_bytes()) - known for path in sorted(Path(folder).iterdir())
+    }
+    with tarfile.open(HISTORIES / f"{version}.tar.xz", "x:xz") as archive:
+        while left := {path: new for path, new in left.items() if new}:
+            best = max(left, key=lambda path: (path.name.startswith(FROM_THE_LAB), len(left[path])))
+            member = tarfile.TarInfo(f"{len(archive.getmembers()):03}_{best.stem}")
+            member.size = best.stat().st_size
+            archive.addfile(member, io.BytesIO(best.read_bytes()))
+            left = {path: new - left[best] for path, new in left.items()}
 
 
-def pytest_sessionfinish():
-    """Always take the history with the most new pairs, until none has any."""
-    known = set().union(*map(pairs, kept().values()))
-    left = {run: pairs(history) - known for run, history in found.items()}
-    with tarfile.open(FOLDER / f"{version('replace-etcd')}.tar.xz", "x:xz") as archive:
-        while left and left[best := max(left, key=lambda run: len(left[run]))]:
-            content = History(events=found[best].events).SerializeToString()
-            member = tarfile.TarInfo(f"{len(archive.getmembers()):03}_{found[best].workflow_id}")
-            member.size = len(content)
-            archive.addfile(member, io.BytesIO(content))
-            known = left.pop(best)
-            left = {run: new - known for run, new in left.items()}
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,4 +1,4 @@
-"""Runs replacements and keeps what they have stored: `python -m tests.compatibility.keep_state`.
+"""Runs replacements and keeps what they have stored: `python -m tests.compatibility.keep_state VERSION`.
 
 That is an admin cluster with an interrupted replacement in each phase, the audit of these replacements and of some that
 ended, and what commands print with `--json`.
@@ -10,15 +10,16 @@ import lzma
 import re
 import sys
 import tempfile
-from importlib.metadata import version
 from pathlib import Path
 
+from tests.compatibility.kept import STATE
 from tests.support.faults import user_cluster
 from tests.support.faults.proxy import Rule, reset
 from tests.support.system import read_state, running_system, until
 
-FOLDER = Path(__file__).parent / "state"
 INTERRUPTIONS = {
+    "uc-volume-to-leave": ("removing", "PUT .* cleaning"),
+    "uc-volume-left": ("cleaning", "PUT .* adding"),
     "uc-waiting-for-node": ("waiting_for_node", "PUT .* protecting"),
     "uc-protecting": ("protecting", "PUT .* draining"),
     "uc-draining": ("draining", "PUT .* snapshotting"),
@@ -36,6 +37,7 @@ INTERRUPTIONS = {
 
 A request is given by its method, its path and, where it writes the record, the phase that it writes.
 """
+WITH_NEW_VOLUME = ("uc-volume-to-leave", "uc-volume-left")
 INTERRUPTED = "interrupted"
 COMMANDS = ("list", "status uc-ended", "audit list --plans", "audit show uc-ended", "audit verify")
 
@@ -90,7 +92,13 @@ class Replacements:
         await self._create(namespace)
         await self._break_member(namespace)
         self._system.proxy.rules[namespace] = [Rule(interruption, reset, times=None)]
-        run = await self._start(namespace)
+        if namespace in WITH_NEW_VOLUME:
+            del self._system.nodes.clusters[namespace].disks[user_cluster.FAILED]
+            await user_cluster.let_node_die(self._system.kubernetes, namespace, lost_disk=True)
+            run = await self._start(namespace, new_volume=True)
+            await confirm_node_down(run)
+        else:
+            run = await self._start(namespace)
         if namespace == "uc-rolling-back":
             await interruption.reaches("snapshotting")
             await run.cancel()
@@ -147,6 +155,16 @@ async def waits_for(run, answer):
     return (await run.query("progress"))["waiting_for"] == answer
 
 
+async def confirm_node_down(run):
+    async def is_offered():
+        progress = await run.query("progress")
+        assert not progress["outcome"], progress["reason"]
+        return "confirm_node_down" in progress["choices"]
+
+    await until(is_offered)
+    await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
+
+
 async def has_ended(run):
     return (await run.describe()).close_time is not None
 
@@ -156,10 +174,10 @@ def without_leases(state):
     return re.sub(r'(\\"until\\": \\")20[^\\]*', r"\g<1>2026-01-01T00:00:00Z", json.dumps(state))
 
 
-async def main():
+async def main(version):
     """Write the files of this release."""
-    folder = FOLDER / version("replace-etcd")
-    folder.mkdir(parents=True)
+    folder = STATE / version
+    folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as name:
         async with running_system(Path(name)) as system:
             command = (sys.executable, "-m", "worker")
@@ -178,4 +196,4 @@ async def main():
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    asyncio.run(main(*sys.argv[1:]))

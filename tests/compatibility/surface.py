@@ -1,4 +1,4 @@
-"""Reads what callers can use of the installed code; `python -m tests.compatibility.surface` writes it to the files.
+"""Reads what callers can use of the installed code; `python -m tests.compatibility.surface VERSION` keeps it.
 
 The programs themselves are asked, so that their modules may change: the command line for its commands, the worker for
 what it registers with Temporal, the API for its OpenAPI description.
@@ -20,10 +20,10 @@ from pydantic_settings import BaseSettings
 from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 
-import replace_etcd
+from tests.compatibility import classes
+from tests.compatibility.kept import SURFACE
 from tests.support.system import running_system, until
 
-FOLDER = Path(__file__).parent / "surface"
 NOT_KEPT = {"description", "title", "summary", "examples", "example", "operationId", "tags", "info"}
 
 
@@ -90,9 +90,8 @@ async def _search_attributes(client):
 
 def of_the_settings():
     """Variables of the environment, each a field of some settings."""
-    for module in pkgutil.walk_packages(replace_etcd.__path__, "replace_etcd."):
-        if "migrations" not in module.name and not module.name.endswith("__main__"):
-            importlib.import_module(module.name)
+    for module in classes.modules():
+        importlib.import_module(module)
     found = [each for each in _below(BaseSettings) if each.__module__.startswith("replace_etcd.")]
     return {str(each.model_config["env_prefix"]): each.model_json_schema() for each in found}
 
@@ -125,6 +124,14 @@ def _defined_in(module, *, only_classes):
     return {name for name in names if not name.startswith("_")}
 
 
+def patch_ids():
+    """The ids of `workflow.patched` in the workflows."""
+    sources = Path(importlib.import_module("workflows").__file__).parent.rglob("*.py")
+    return sorted(
+        {found for path in sources for found in re.findall(r'\bpatched\(\s*"(.+?)"', path.read_text())}
+    )
+
+
 def without_prose(described, *, named=False):
     """Leave out the texts for people; `named`: the keys are names of ours, and stay."""
     if isinstance(described, list):
@@ -138,14 +145,17 @@ def without_prose(described, *, named=False):
     }
 
 
-async def main():
-    """Write the files anew."""
+async def main(version):
+    """Write the files of a release."""
+    folder = SURFACE / version
+    folder.mkdir()
     with tempfile.TemporaryDirectory() as directory:
         found = await read(Path(directory))
-    for name, described in [*found.items(), ("imports", of_the_imports())]:
+    found |= {"imports": of_the_imports(), "classes": classes.public_classes(), "patches": patch_ids()}
+    for name, described in found.items():
         text = json.dumps(without_prose(described), indent=1, sort_keys=True)
-        (FOLDER / f"{name}.json").write_text(f"{text}\n")
+        (folder / f"{name}.json").write_text(f"{text}\n")
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    asyncio.run(main(*sys.argv[1:]))

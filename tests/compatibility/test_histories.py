@@ -1,7 +1,7 @@
 """A replacement that a released worker has begun can be continued by this code.
 
-Each history is replayed. The activities are ordered with at least the fields that they were ordered with, and the
-workflow ends as it did.
+Each history is replayed in Temporal's sandbox, which also rejects calls that are not deterministic. The activities are
+ordered with at least the fields that they were ordered with, and the workflow ends as it did.
 """
 
 import copy
@@ -11,16 +11,22 @@ import json
 import pytest
 from temporalio import workflow
 from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.converter import StorageDriverStoreContext
 from temporalio.exceptions import ApplicationError
-from temporalio.worker import (
-    Interceptor,
-    Replayer,
-    UnsandboxedWorkflowRunner,
-    WorkflowInboundInterceptor,
-    WorkflowOutboundInterceptor,
-)
+from temporalio.worker import Interceptor, Replayer, WorkflowInboundInterceptor, WorkflowOutboundInterceptor
+from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
-from tests.compatibility.keep_histories import kept
+from replace_etcd.temporal.encryption import Encryption, data_converter
+from replace_etcd.temporal.encryption_keys import KeyFile
+from tests.compatibility.kept import (
+    KEY_FILE,
+    RELEASES,
+    SURFACE,
+    attributes,
+    features,
+    histories_of,
+    patch_ids,
+)
 from tests.compatibility.names import changes
 
 WORKFLOWS = {
@@ -28,10 +34,20 @@ WORKFLOWS = {
     "RestoreInterruptedReplacement": "workflows.restore_interrupted",
     "DiagnoseWorker": "workflows.doctor",
     "DeliverAudit": "workflows.telling",
+    "ReplaceFailedReplicas": "workflows.replace_failed_replicas",
+    "DiscoverEtcd": "workflows.discover",
+    "SurveyEtcd": "workflows.survey",
 }
-ENDS = {
-    *("planned", "replaced", "canceled", "InvalidInput"),
-    *("PreflightRefused", "ApprovalDeclined", "RolledBack", "LeftIncomplete"),
+OUTCOMES = ("planned", "replaced", "refused", "declined", "rolled_back", "left_incomplete")
+FIRST_FEATURES = {
+    *(f"ReplaceEtcdReplica {end}" for end in (*OUTCOMES, "canceled", "terminated", "InvalidInput")),
+    *(f"{name} completed" for name in ("RestoreInterruptedReplacement", "DiagnoseWorker", "DeliverAudit")),
+}
+LATER_FEATURES = {
+    *(f"ReplaceFailedReplicas {end}" for end in (*OUTCOMES, "cancelled")),
+    *("DiscoverEtcd completed", "SurveyEtcd completed"),
+    "activity release_volume_claim",  # --new-volume
+    *("binary/encrypted", "binary/zlib"),
 }
 
 
@@ -39,7 +55,7 @@ class Replay(Interceptor):
     """Notes the activities that a replay orders, and how it ends."""
 
     def begin(self):
-        self.orders, self.task_queue, self.end = [], "", None
+        self.orders, self.task_queue, self.end, self.in_sandbox = [], "", None, False
 
     def workflow_interceptor_class(self, input):
         replay = self
@@ -55,6 +71,7 @@ class Replay(Interceptor):
 
             async def execute_workflow(self, input):
                 replay.task_queue = workflow.info().task_queue
+                replay.in_sandbox = workflow.unsafe.in_sandbox()
                 try:
                     replay.end = await super().execute_workflow(input)
                 except ApplicationError as error:
@@ -65,7 +82,21 @@ class Replay(Interceptor):
         return Inbound
 
 
-async def replayed(histories):
+class Sandbox(SandboxedWorkflowRunner):
+    """Temporal's sandbox with its default restrictions.
+
+    The SDK enters the sandbox several times for each payload to ask for its context, which costs more than the workflow
+    itself. Our codec decodes without a context, so these questions are answered outside.
+    """
+
+    def create_instance(self, det):
+        instance = super().create_instance(det)
+        instance.get_serialization_context = lambda _: None
+        instance.get_external_store_context = lambda _: StorageDriverStoreContext(target=None)
+        return instance
+
+
+async def replayed(histories, codec):
     """Each history with the error of its replay, if there was one, and the `Replay`."""
     replay = Replay()
 
@@ -76,9 +107,10 @@ async def replayed(histories):
 
     replayer = Replayer(
         workflows=[getattr(importlib.import_module(module), name) for name, module in WORKFLOWS.items()],
-        data_converter=pydantic_data_converter,
+        data_converter=data_converter(codec, encrypts=False),
         interceptors=[replay],
-        workflow_runner=UnsandboxedWorkflowRunner(),
+        workflow_runner=Sandbox(),
+        debug_mode=True,  # otherwise a task that takes 2 s on a busy machine counts as a deadlock
         build_id="any",  # without one the SDK reads every module to compute it
     )
     async with replayer.workflow_replay_iterator(one_by_one()) as results:
@@ -86,7 +118,7 @@ async def replayed(histories):
             yield result.history, result.replay_failure, replay
 
 
-def changed_orders(history, replay):
+def changed_orders(history, replay, codec):
     """What a released activity would miss, and errors that are retried now and were not."""
     (started,) = attributes(history, "workflow_execution_started")
     for released in attributes(history, "activity_task_scheduled"):
@@ -94,7 +126,7 @@ def changed_orders(history, replay):
         queue = released.task_queue.name.removeprefix(started.task_queue.name)
         if (now.task_queue or replay.task_queue).removeprefix(replay.task_queue) != queue:
             yield f"{name} is ordered on {now.task_queue}"
-        yield from changes(needed(name, decoded(released.input)), encoded(now.args), name)
+        yield from changes(needed(name, decoded(released.input, codec)), encoded(now.args), name)
         final = now.retry_policy.non_retryable_error_types if now.retry_policy else None
         for error in set(released.retry_policy.non_retryable_error_types) - set(final or []):
             yield f"{name} is retried after {error}"
@@ -107,75 +139,85 @@ def needed(name, given):
     return given
 
 
-def changed_end(history, replay):
+def changed_end(history, replay, codec):
     """What a released client would miss."""
     for completed in attributes(history, "workflow_execution_completed"):
-        yield from changes(decoded(completed.result), encoded([replay.end]), "result")
+        yield from changes(decoded(completed.result, codec), encoded([replay.end]), "result")
     for failed in attributes(history, "workflow_execution_failed"):
         released = failed.failure.application_failure_info
         if isinstance(replay.end, ApplicationError) and replay.end.type == released.type:
-            yield from changes(decoded(released.details), encoded(replay.end.details), "details")
+            yield from changes(decoded(released.details, codec), encoded(replay.end.details), "details")
         else:
             yield f"it ended with {replay.end!r}, not with {released.type}"
 
 
-def end_of(history):
-    """The outcome, or the type of the error."""
-    for completed in attributes(history, "workflow_execution_completed"):
-        return (decoded(completed.result)[0] or {}).get("outcome")
-    for failed in attributes(history, "workflow_execution_failed"):
-        return failed.failure.application_failure_info.type
-    return "canceled"
-
-
-def attributes(history, kind):
-    """Those of each event of a kind."""
-    name = f"{kind}_event_attributes"
-    return [getattr(event, name) for event in history.events if event.HasField(name)]
-
-
-def decoded(payloads):
-    return [json.loads(payload.data or "null") for payload in payloads.payloads]
+def decoded(payloads, codec):
+    return [json.loads(codec.decrypt(payload).data or "null") for payload in payloads.payloads]
 
 
 def encoded(values):
     """As they would be in a history."""
-    return decoded(pydantic_data_converter.payload_converter.to_payloads_wrapper(list(values)))
+    payloads = pydantic_data_converter.payload_converter.to_payloads(list(values))
+    return [json.loads(payload.data or "null") for payload in payloads]
 
 
 @pytest.fixture(scope="module")
 def histories():
-    return list(kept().values())
+    return {release: histories_of(release) for release in RELEASES}
 
 
-def test_there_is_a_history_of_every_end(histories):
-    assert {end_of(history) for history in histories} >= ENDS
+@pytest.fixture
+def codec(tmp_path):
+    """It reads encrypted, compressed and plain payloads, as that of a worker with the key does."""
+    (tmp_path / "keys").write_text(KEY_FILE)
+    return Encryption(KeyFile(tmp_path / "keys"))
 
 
-async def test_each_history_replays_with_the_same_orders_and_end(histories):
-    wrong = {}
-    async for history, error, replay in replayed(histories):
-        if found := [error] if error else [*changed_orders(history, replay), *changed_end(history, replay)]:
-            wrong[history.workflow_id] = found
-    assert wrong == {}
+@pytest.mark.parametrize("release", RELEASES)
+def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
+    wanted = FIRST_FEATURES if release == RELEASES[0] else FIRST_FEATURES | LATER_FEATURES
+    assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 
-async def test_each_change_is_named(histories):
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_there_is_a_history_of_every_released_patch_id(histories, release):
+    released = set(json.loads((SURFACE / release / "patches.json").read_text()))
+    assert released
+    assert released - set().union(*map(patch_ids, histories[release].values())) == set()
+
+
+@pytest.mark.parametrize("release", RELEASES)
+async def test_each_history_replays_in_the_sandbox_with_the_same_orders_and_end(histories, release, codec):
+    names, wrong = [*histories[release]], {}
+    async for history, error, replay in replayed(histories[release].values(), codec):
+        name = names.pop(0)
+        if error:
+            wrong[name] = [error]
+        elif not replay.in_sandbox:
+            wrong[name] = ["the workflow did not run in the sandbox"]
+        elif found := [*changed_orders(history, replay, codec), *changed_end(history, replay, codec)]:
+            wrong[name] = found
+    assert (wrong, names) == ({}, [])
+
+
+async def test_each_change_is_named(histories, codec):
     """Of two activities in the other order, another error, an error that was final, and missing fields."""
-    released = next(history for history in histories if end_of(history) == "RolledBack")
+    released = next(
+        each for each in histories[RELEASES[0]].values() if "ReplaceEtcdReplica rolled_back" in features(each)
+    )
     swapped, other = copy.deepcopy(released), copy.deepcopy(released)
     first, second, *_ = (order.activity_type for order in attributes(swapped, "activity_task_scheduled"))
     first.name, second.name = second.name, first.name
-    async for _, error, _ in replayed([swapped]):
+    async for _, error, _ in replayed([swapped], codec):
         assert isinstance(error, workflow.NondeterminismError)
 
     (failed,) = attributes(other, "workflow_execution_failed")
     failed.failure.application_failure_info.type = "Reverted"
     order, *_ = attributes(other, "activity_task_scheduled")
     order.retry_policy.non_retryable_error_types.append("Changed")
-    async for _, error, replay in replayed([other]):
+    async for _, error, replay in replayed([other], codec):
         assert error is None
-        assert [line.rpartition(" ")[2] for line in changed_end(other, replay)] == ["Reverted"]
-        assert f"{order.activity_type.name} is retried after Changed" in changed_orders(other, replay)
+        assert [line.rpartition(" ")[2] for line in changed_end(other, replay, codec)] == ["Reverted"]
+        assert f"{order.activity_type.name} is retried after Changed" in changed_orders(other, replay, codec)
         replay.orders[0].args = [{}]
-        assert [line for line in changed_orders(other, replay) if line.endswith("is missing")]
+        assert [line for line in changed_orders(other, replay, codec) if line.endswith("is missing")]

@@ -2,7 +2,6 @@
 
 import csv
 import json
-import lzma
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -19,7 +18,7 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.restoring import RestoreResult
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal.replacements import Ending
-from tests.compatibility.keep_state import FOLDER
+from tests.compatibility.kept import RELEASES, stored_by
 from tests.compatibility.names import changes
 
 EXIT_CODES = {
@@ -35,10 +34,10 @@ EXIT_CODES = {
 """Of version 0.1.0, by outcome."""
 
 
-@pytest.fixture(params=sorted(FOLDER.iterdir()), ids=lambda folder: folder.name)
+@pytest.fixture(params=RELEASES)
 def stored(request):
     """The files of one release."""
-    return {path.stem: lzma.decompress(path.read_bytes()) for path in request.param.iterdir()}
+    return stored_by(request.param)
 
 
 def test_each_outcome_has_the_exit_code_that_it_had():

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import lzma
 from datetime import timedelta
 
 import pytest
@@ -11,7 +10,8 @@ from temporalio import workflow
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.models.record import RECORD, Record
-from tests.compatibility.keep_state import FOLDER, answers_of
+from tests.compatibility.keep_state import WITH_NEW_VOLUME, answers_of, confirm_node_down
+from tests.compatibility.kept import RELEASES, stored_by
 from tests.compatibility.names import changes
 from tests.support.command_server import WORKER, program
 from tests.support.faults import user_cluster
@@ -34,14 +34,26 @@ RESUMED = {
     "uc-rolling-back": "protecting",
     "uc-held": "adding",
     "uc-left-incomplete": "adding",
+    "uc-volume-to-leave": "cleaning",
+    "uc-volume-left": "cleaning",
 }
 """The step from which the next run resumes, by user cluster."""
 
 
-@pytest.fixture(scope="module", params=sorted(FOLDER.iterdir()), ids=lambda folder: folder.name)
+@pytest.fixture(scope="module", params=RELEASES)
 def stored(request):
     """The files of one release."""
-    return {path.stem: lzma.decompress(path.read_bytes()) for path in request.param.iterdir()}
+    return stored_by(request.param)
+
+
+@pytest.fixture(scope="module")
+def interrupted(stored):
+    """The user clusters in which this release has left a record."""
+    return [name for name in json.loads(stored["admin_cluster.json"])["etcd"] if name != "uc-ended"]
+
+
+def request_for(name):
+    return {"user_cluster": name, "new_volume": name in WITH_NEW_VOLUME, **TAKE_OVER}
 
 
 @pytest.fixture(scope="module")
@@ -69,45 +81,48 @@ class Preflights:
     @workflow.run
     async def run(self, user_clusters: list[str]) -> dict[str, dict]:
         options = {"task_queue": "replace-etcd", "start_to_close_timeout": timedelta(seconds=WITHIN)}
-        requests = [{"user_cluster": name, **TAKE_OVER} for name in user_clusters]
+        requests = map(request_for, user_clusters)
         found = await asyncio.gather(
             *(workflow.execute_activity("preflight", request, **options) for request in requests)
         )
         return dict(zip(user_clusters, found, strict=True))
 
 
-async def test_each_record_says_what_it_said(stored):
+async def test_each_record_says_what_it_said(stored, interrupted):
     found = json.loads(stored["admin_cluster.json"])["objects"]
     records = [each["object"]["data"] for each in found if each["resource"][1] == "configmaps"]
-    assert len(records) == len(RESUMED)
+    assert len(records) == len(interrupted)
     for released in records:
         now = Record.from_data(released).to_data()
         assert [*changes(json.loads(released[RECORD]), json.loads(now[RECORD]), "record", values=True)] == []
 
 
 @pytest.mark.needs("minutes")
-async def test_each_record_leads_to_the_step_to_resume_from(system):
+async def test_each_record_leads_to_the_step_to_resume_from(system, interrupted):
     runner = UnsandboxedWorkflowRunner()
     async with Worker(system.client, task_queue="test", workflows=[Preflights], workflow_runner=runner):
         found = await system.client.execute_workflow(
-            Preflights.run, list(RESUMED), id="preflights", task_queue="test"
+            Preflights.run, interrupted, id="preflights", task_queue="test"
         )
-    assert {name: answer["plan"]["resume"]["step"] for name, answer in found.items()} == RESUMED
+    steps = {name: answer["plan"]["resume"]["step"] for name, answer in found.items()}
+    assert steps == {name: RESUMED[name] for name in interrupted}
 
 
 async def finish(system, names):
     """Another replacement of each user cluster takes over what one has left."""
-    runs = {
-        name: system.client.execute_workflow(
-            "ReplaceEtcdReplica",
-            {"user_cluster": name, **TAKE_OVER},
-            id=f"replace-etcd.{name}",
-            task_queue="replace-etcd",
+
+    async def replace(name):
+        if name == "uc-volume-to-leave":  # the preflight refuses, with this as the way out
+            await system.kubernetes.delete("pods", "etcd-utility-1", name)
+        run = await system.client.start_workflow(
+            "ReplaceEtcdReplica", request_for(name), id=f"replace-etcd.{name}", task_queue="replace-etcd"
         )
-        for name in names
-    }
+        if name == "uc-volume-to-leave":
+            await confirm_node_down(run)
+        return name, await run.result()
+
     async with asyncio.timeout(WITHIN):
-        return dict(zip(runs, await asyncio.gather(*runs.values()), strict=True))
+        return dict(await asyncio.gather(*map(replace, names)))
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
@@ -148,8 +163,8 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(system, re
 
 
 @pytest.mark.needs("time")
-async def test_every_other_one_is_finished_as_well(system, results):
-    others = await finish(system, RESUMED.keys() - results.keys())
+async def test_every_other_one_is_finished_as_well(system, results, interrupted):
+    others = await finish(system, interrupted - results.keys())
     assert {name: result["outcome"] for name, result in others.items()} == dict.fromkeys(others, "replaced")
     for name in others:
         assert await objects_of(system, name) == await objects_of(system, "uc-ended"), name

@@ -1,4 +1,4 @@
-"""What callers used of the release is still there."""
+"""What callers used of each release is still there."""
 
 import asyncio
 import copy
@@ -7,11 +7,14 @@ import json
 
 import pytest
 
-from tests.compatibility import flatten, surface
+from tests.compatibility import classes, flatten, surface
+from tests.compatibility.kept import RELEASES, SURFACE
 from tests.compatibility.names import incompatible
 
-RELEASED = {path.stem: json.loads(path.read_text()) for path in surface.FOLDER.glob("*.json")}
-IMPORTS = RELEASED.pop("imports")
+RELEASED = {
+    release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
+    for release in RELEASES
+}
 
 
 @pytest.fixture(scope="module")
@@ -19,23 +22,38 @@ def now(tmp_path_factory):
     return asyncio.run(surface.read(tmp_path_factory.mktemp("surface")))
 
 
-def differences(part, described):
-    return incompatible(flatten.OF[part](RELEASED[part]), flatten.OF[part](described))
+def differences(part, described, release=RELEASES[0]):
+    return incompatible(flatten.OF[part](RELEASED[release][part]), flatten.OF[part](described))
 
 
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("part", flatten.OF)
-def test_nothing_is_removed_and_nothing_more_is_required(part, now):
-    assert differences(part, now[part]) == []
+def test_nothing_is_removed_and_nothing_more_is_required(part, release, now):
+    assert differences(part, now[part], release) == []
 
 
-@pytest.mark.parametrize("module", IMPORTS)
-def test_released_names_can_be_imported(module):
-    found = importlib.import_module(module)
-    assert [name for name in IMPORTS[module] if not hasattr(found, name)] == []
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_names_can_be_imported(release):
+    imports = RELEASED[release]["imports"]
+    modules = {module: importlib.import_module(module) for module in imports}
+    names = [(module, name) for module in imports for name in imports[module]]
+    assert [f"{module}.{name}" for module, name in names if not hasattr(modules[module], name)] == []
+
+
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_released_classes_have_their_methods_and_fields(release):
+    assert [*classes.missing(RELEASED[release]["classes"])] == []
+
+
+def test_each_missing_class_and_member_is_named():
+    record = "replace_etcd.models.record.Record"
+    released = {record: "chain phase to_data renamed", f"{record}Moved": "", "replace_etcd.moved.Record": ""}
+    found = [line.partition(":")[0] for line in classes.missing(released)]
+    assert found == [f"{record}.renamed", f"{record}Moved", "replace_etcd.moved.Record"]
 
 
 def test_each_difference_is_named():
-    cli, worker = copy.deepcopy(RELEASED["cli"]), copy.deepcopy(RELEASED["worker"])
+    cli, worker = (copy.deepcopy(RELEASED[RELEASES[0]][part]) for part in ("cli", "worker"))
     status = cli["replace-etcd"]["commands"]["status"]
     status["parameters"] = [each for each in status["parameters"] if each["options"] != ["--json"]]
     assert differences("cli", cli) == ["removed or renamed: replace-etcd status > --json"]

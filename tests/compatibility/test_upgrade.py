@@ -28,21 +28,23 @@ from tests.support.api_process import url_of
 from tests.support.scene import NAMESPACE, Scene, replaced
 from tests.support.waiting import until
 
-RELEASE = "dfd2e8e"
+COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070"}
+TIME = pytest.mark.needs("time")
 REPOSITORY = Path(__file__).parents[2]
 HISTORIES = REPOSITORY / "tests" / "audit" / "histories"
 WORKER, API = "worker", "api"
 
 
 @pytest.fixture
-def released(tmp_path):
+def released(release, tmp_path):
     """The folder in which the wheel of the release is installed."""
+    commit = COMMITS[release]
     archive, source, wheels, site = (tmp_path / name for name in ("source.tar", "source", "wheels", "site"))
     found = subprocess.run(
-        ["git", "archive", "--output", archive, RELEASE], cwd=REPOSITORY, capture_output=True, check=False
+        ["git", "archive", "--output", archive, commit], cwd=REPOSITORY, capture_output=True, check=False
     )
     if found.returncode:
-        pytest.skip(f"no commit {RELEASE} in this clone: git fetch --unshallow")
+        pytest.skip(f"no commit {commit} in this clone: git fetch --unshallow")
     with tarfile.open(archive) as files:
         files.extractall(source, filter="data")
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", "--no-input"]
@@ -77,9 +79,16 @@ def migrate(url, code, folder):
 
 
 @pytest.mark.needs("minutes", "namespaces", "git")
-async def test_new_workers_finish_what_old_ones_began(released, database, tmp_path):
+@pytest.mark.parametrize(
+    ("release", "shapes"),
+    [
+        pytest.param("0.1.0", (), id="0.1.0"),
+        pytest.param("0.2.0", ("options-in-config-map",), id="0.2.0 with a copy of a ConfigMap", marks=TIME),
+    ],
+)
+async def test_new_workers_finish_what_old_ones_began(released, shapes, database, tmp_path):
     """As docs/upgrade.md says; one of the old workers is killed as soon as the member is removed."""
-    async with running_temporal(tmp_path) as temporal, running_lab(LabOptions()) as lab:
+    async with running_temporal(tmp_path) as temporal, running_lab(LabOptions(shapes=shapes)) as lab:
         environment = {
             "TEMPORAL_ADDRESS": temporal.address,
             "KUBECONFIG": str(lab.kubeconfig),
@@ -138,6 +147,7 @@ async def is_removed(scene, run):
 
 
 @pytest.mark.needs("minutes", "git")
+@pytest.mark.parametrize("release", ["0.1.0", pytest.param("0.2.0", marks=TIME)])
 def test_both_releases_use_one_audit_at_the_same_time(released, tmp_path):
     """The old one begins the database, this one opens it, and the old one reads what this one has written."""
     url = f"sqlite:///{tmp_path / 'audit.db'}"

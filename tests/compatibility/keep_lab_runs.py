@@ -1,0 +1,167 @@
+"""Replaces members of real etcd in the lab, and keeps what the runs have stored.
+
+    python -m tests.compatibility.keep_lab_runs VERSION HISTORIES [SCENARIO ...]
+
+These runs fill the optional fields, which the model of etcd in `keep_state` cannot: other products, a copy of a
+ConfigMap, a new volume, encryption and compression. Their histories go into the folder HISTORIES.
+"""
+
+import asyncio
+import json
+import lzma
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from lab.fixture import facts_of
+from lab.kube_client import KubeClient
+from lab.options import LabOptions
+from replace_etcd.models.record import RECORD
+from tests.compatibility.kept import KEY_FILE, STATE
+from tests.compatibility.record_histories import record, record_closed
+from tests.support.deleted_node import delete_node
+from tests.support.encryption import encrypting
+from tests.support.scene import NAMESPACE, scene_of
+from tests.support.system import until
+
+NODE = "node-2"
+OWN = "replace-etcd"
+COMPRESSED = {"REPLACE_ETCD_COMPRESS_HISTORY": "true"}
+MARKED = ("statefulsets", "services", "poddisruptionbudgets", "configmaps", "pods", "persistentvolumeclaims")
+PRODUCTS = ("kamaji", "bitnami", "kubermatic", "kcp", "karmada", "vcluster")
+
+
+async def start(scene, workflow_type, workflow_id, request):
+    return await scene.client.start_workflow(
+        workflow_type, request, id=workflow_id, task_queue="replace-etcd"
+    )
+
+
+async def replace(scene, options):
+    """Look at a destroyed member with each read-only workflow, then replace the member."""
+    _, failed, *_ = facts_of(options).replicas(options.members)
+    # Bitnami's image itself replaces a member that ends with an error, and the lab finds no log that is elsewhere.
+    hangs = options.shape == "bitnami" or "log-elsewhere" in options.shapes
+    await scene.destroy(failed, "hang" if hangs else "corrupt-wal")
+    names = ("DiscoverEtcd", "SurveyEtcd", "DiagnoseWorker")
+    looking = [await start(scene, name, name, {"user_cluster": NAMESPACE}) for name in names]
+    for run in looking:
+        await run.result()
+    return [*looking, await scene.start(requested_by="ann")]
+
+
+async def replace_behind_narrow_service(scene, options):
+    """The headless Service names only Ready pods, so the replacement edits the Service, too."""
+    async with KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin:
+        for service in await admin.list("services", NAMESPACE):
+            only_ready = {"spec": {"publishNotReadyAddresses": None}}
+            await admin.patch("services", service["metadata"]["name"], only_ready, NAMESPACE)
+    return await replace(scene, options)
+
+
+async def move_to_new_volume(scene, _options):
+    """`start --new-volume` after the node and its disk were lost."""
+    await scene.lab.power_off(NODE)
+    await delete_node(scene.cluster, NODE)
+    run = await scene.start(new_volume=True, requested_by="ann")
+    await answer(run, "confirm_node_down", {"by": "ann", "reason": "no power"})
+    return [run]
+
+
+async def replace_all_of_node(scene, _options):
+    """`start --node --new-volume`; the Node is deleted while the plan waits for approval."""
+
+    async def is_not_ready():
+        return not (await scene.lab.status()).nodes[NODE]
+
+    await scene.lab.power_off(NODE)
+    await until(is_not_ready)
+    request = {"node": NODE, "new_volume": True, "requested_by": "ann"}
+    run = await start(scene, "ReplaceFailedReplicas", f"replace-failed-etcd.{NODE}", request)
+    await answer(run, "confirm_node_down", {"by": "ann", "reason": "no power"})
+    await delete_node(scene.cluster, NODE)
+    await answer(run, "approve", {"approver": "bob"})
+    return [run]
+
+
+async def answer(run, update, content):
+    async def is_offered():
+        return update in (await run.query("progress"))["choices"]
+
+    await until(is_offered)
+    await run.execute_update(update, content)
+
+
+SCENARIOS = {
+    "new_volume": (move_to_new_volume, LabOptions(spare_nodes=1), {}),
+    "new_volume_for_a_node": (replace_all_of_node, LabOptions(spare_nodes=1), {}),
+    "config_map_copy_encrypted": (replace, LabOptions(shapes=("options-in-config-map",)), COMPRESSED),
+    "log_elsewhere_compressed": (replace, LabOptions(shapes=("log-elsewhere",)), COMPRESSED),
+    "k0smotron_narrow_service": (replace_behind_narrow_service, LabOptions(shape="k0smotron"), {}),
+    **{shape: (replace, LabOptions(shape=shape), {}) for shape in PRODUCTS},
+}
+
+
+async def follow_record(admin, phases):
+    """At each new phase, note the record and every object that has a label or annotation of the product."""
+    while True:
+        async for _, config_map in admin.watch("configmaps"):
+            if RECORD in config_map.get("data", {}):
+                phase = json.loads(config_map["data"][RECORD])["phase"]
+                if phase not in phases:
+                    phases[phase] = {"record": config_map["data"], "objects": await marked_objects(admin)}
+
+
+async def marked_objects(admin):
+    lists = await asyncio.gather(
+        admin.list("nodes"),
+        admin.list("persistentvolumes"),
+        *(admin.list(kind, NAMESPACE) for kind in MARKED),
+    )
+    return [
+        each
+        for found in lists
+        for each in found
+        if OWN in json.dumps([each["metadata"].get("labels"), each["metadata"].get("annotations")])
+        and RECORD not in each.get("data", {})
+    ]
+
+
+async def run_scenario(name, directory, histories):
+    """Return what the cluster had stored in each phase."""
+    begin, options, settings = SCENARIOS[name]
+    settings = settings | {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
+    keys, phases = directory / "keys", {}
+    if name.endswith("encrypted"):
+        keys.write_text(KEY_FILE)
+        settings["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"] = str(keys)
+    async with (
+        scene_of(options, directory, **settings) as scene,
+        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+    ):
+        if keys.exists():
+            scene.client = encrypting(scene.client, keys)
+        following = asyncio.create_task(follow_record(admin, phases))
+        for run in await begin(scene, options):
+            await run.result()
+            # The list of closed workflows lags behind their end.
+            await record(scene.client, run.id, run.result_run_id, histories, f"lab_{name}")
+        await record_closed(scene.client, histories, f"lab_{name}")
+        following.cancel()
+        with suppress(asyncio.CancelledError):
+            await following
+    return phases
+
+
+async def main(version, histories, *names):
+    folder = STATE / version / "lab"
+    folder.mkdir(parents=True, exist_ok=True)
+    for name in names or SCENARIOS:
+        with tempfile.TemporaryDirectory() as directory:
+            phases = await run_scenario(name, Path(directory), Path(histories))
+        (folder / f"{name}.json.xz").write_bytes(lzma.compress(json.dumps(phases).encode()))
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))

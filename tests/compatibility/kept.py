@@ -1,0 +1,71 @@
+"""Where the files of the releases are, and how the tests and the recording scripts read them."""
+
+import base64
+import json
+import lzma
+import tarfile
+from pathlib import Path
+
+from temporalio.api.history.v1 import History
+from temporalio.client import WorkflowHistory
+
+HISTORIES, STATE, SURFACE = (Path(__file__).parent / name for name in ("histories", "state", "surface"))
+RELEASES = sorted(folder.name for folder in STATE.iterdir())
+KEY_FILE = f"compatibility {base64.b64encode(bytes(range(32))).decode()}\n"
+"""The key of the encrypted histories, which hold only data of the lab."""
+
+
+def stored_by(release):
+    """The content of each file of its stored state, by name."""
+    return {path.stem: lzma.decompress(path.read_bytes()) for path in (STATE / release).glob("*.xz")}
+
+
+def histories_of(release):
+    """Its histories, by name."""
+    with tarfile.open(HISTORIES / f"{release}.tar.xz") as archive:
+        return {member.name: history(member.name, archive.extractfile(member).read()) for member in archive}
+
+
+def history(name, content):
+    """The name stands in for the workflow id, which the test server does not write into a history."""
+    events = History.FromString(content).events
+    return WorkflowHistory(events[0].workflow_execution_started_event_attributes.workflow_id or name, events)
+
+
+def attributes(history, kind):
+    """Those of each event of a kind."""
+    name = f"{kind}_event_attributes"
+    return [getattr(event, name) for event in history.events if event.HasField(name)]
+
+
+def patch_ids(history):
+    """The ids of `workflow.patched` and `workflow.deprecate_patch` that the run has passed."""
+    markers = (each for each in attributes(history, "marker_recorded") if each.marker_name == "core_patch")
+    return {json.loads(marker.details["patch-data"].payloads[0].data)["id"] for marker in markers}
+
+
+def features(history):
+    """What a history is an example of: its type and end, its activities, its patch ids and its encodings."""
+    (started,) = attributes(history, "workflow_execution_started")
+    scheduled = attributes(history, "activity_task_scheduled")
+    return {
+        f"{started.workflow_type.name} {_end_of(history)}",
+        *(["continued"] if started.continued_execution_run_id else []),
+        *(f"activity {each.activity_type.name}" for each in scheduled),
+        *(f"patch {each}" for each in patch_ids(history)),
+        *(payload.metadata["encoding"].decode() for each in scheduled for payload in each.input.payloads),
+    }
+
+
+def _end_of(history):
+    """The outcome; without one the type of the error, or the kind of the last event."""
+    last = history.events[-1]
+    failure = last.workflow_execution_failed_event_attributes.failure.application_failure_info
+    results = [*last.workflow_execution_completed_event_attributes.result.payloads, *failure.details.payloads]
+    for payload in results:
+        if payload.metadata["encoding"] == b"json/plain" and "outcome" in (
+            result := json.loads(payload.data)
+        ):
+            return result["outcome"]
+    kind = last.WhichOneof("attributes").removeprefix("workflow_execution_")
+    return failure.type or kind.removesuffix("_event_attributes")

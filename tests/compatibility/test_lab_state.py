@@ -1,0 +1,67 @@
+"""What a release has stored for other products, a copy of a ConfigMap and a new volume is still understood."""
+
+import json
+import lzma
+from pathlib import Path
+
+import pytest
+
+import replace_etcd
+from replace_etcd.models.record import RECORD, Record
+from tests.compatibility.kept import RELEASES, STATE
+from tests.compatibility.names import changes
+
+OPTIONAL_PINS = {
+    *(
+        "joins_by_itself",
+        "is_reconciled",
+        "service_to_widen",
+        "etcdctl",
+        "certificate_volumes",
+        "unread_certificates",
+        "security_contexts",
+    ),
+    *(
+        "client_secret",
+        "client_endpoint",
+        "log_path",
+        "volume_to_leave",
+        "utility_node",
+    ),
+}
+OWN = "replace-etcd/"
+
+
+@pytest.fixture(scope="module", params=RELEASES[1:])
+def moments(request):
+    """The record and the marked objects of each run in the lab, in each phase."""
+    return {
+        f"{path.name.partition('.')[0]} while {phase}": stored
+        for path in (STATE / request.param / "lab").iterdir()
+        for phase, stored in json.loads(lzma.decompress(path.read_bytes())).items()
+    }
+
+
+def test_each_record_keeps_its_optional_fields(moments):
+    """A worker that dropped a field would write the record without it, and a later rollback would miss the field."""
+    pins = set()
+    for name, stored in moments.items():
+        released = json.loads(stored["record"][RECORD])
+        now = json.loads(Record.from_data(stored["record"]).to_data()[RECORD])
+        assert [*changes(released, now, name, values=True)] == []
+        pins.update(released["pins"] or ())
+    assert OPTIONAL_PINS - pins == set()
+
+
+def test_no_label_or_annotation_is_renamed(moments):
+    """Objects outlive an upgrade, and the product finds its own changes by these keys."""
+    keys = {
+        key.partition(".")[0]  # the holder of a cordon follows a dot
+        for stored in moments.values()
+        for each in stored["objects"]
+        for key in each["metadata"].get("labels", {}) | each["metadata"].get("annotations", {})
+        if key.startswith(OWN)
+    }
+    assert keys >= {f"{OWN}{name}" for name in ("copy-of", "kept-for", "cordon", "names-all-pods")}
+    source = "".join(path.read_text() for path in Path(replace_etcd.__file__).parent.rglob("*.py"))
+    assert [key for key in keys if f'"{key}"' not in source and f'"{key}."' not in source] == []
