@@ -6,12 +6,19 @@ Everything comes from the manifest: no name of a StatefulSet, container or path 
 import posixpath
 import re
 from collections.abc import Callable
+from dataclasses import replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.config_maps import ConfigMaps, as_started
 from replace_etcd.kubernetes.data_directory import LogElsewhere, data_path, log_path
 from replace_etcd.kubernetes.flag_in_config_map import find_flag_anywhere
-from replace_etcd.kubernetes.known_shapes import KUBECEPTION, KnownShape, data_directory, recognise
+from replace_etcd.kubernetes.known_shapes import (
+    KUBECEPTION,
+    KnownShape,
+    data_directory,
+    recognise,
+    why_not_adding,
+)
 from replace_etcd.kubernetes.pod_template import (
     FlagNotSet,
     NotFound,
@@ -44,6 +51,8 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
     metadata, replicas = stateful_set["metadata"], stateful_set["spec"].get("replicas", 1)
     namespace = metadata["namespace"]
     shape, evidence = recognise(stateful_set, container)
+    if shape.way_back is WayBack.IMAGE and (lacking := why_not_adding(stateful_set, container)):
+        shape, evidence = _without_adding(shape), [*evidence, f"but {lacking}"]
     data, no_data = _data(stateful_set, container)
     return HostedEtcd(
         namespace=namespace,
@@ -66,6 +75,16 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         or _no_flag(as_written, in_template["name"], shape, config_maps)
         or no_data,
     )
+
+
+def _without_adding(shape: KnownShape) -> KnownShape:
+    """Return the shape whose image does not add members: replace-etcd does, unless a controller would undo its edit."""
+    if shape.is_reconciled:
+        own_way = (
+            "turn its launcher on, or replace the member by hand: its controller undoes edits of the template"
+        )
+        return replace(shape, way_back=WayBack.OPERATOR, own_way=own_way)
+    return replace(shape, way_back=WayBack.ADDED)
 
 
 def _as_started(stateful_set: Object, container: str, config_maps: ConfigMaps) -> Object:

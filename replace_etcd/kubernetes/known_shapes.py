@@ -4,10 +4,10 @@ Only this module knows their names, and the commands that start a lab of such a 
 replace-etcd must leave alone, because something else would replace them at the same time, and whose new members add
 themselves.
 
-Three images add a new member by themselves, and a replacement leaves that to them:
+Three images add a new member by themselves. A replacement leaves that to them where the template shows that they will:
 
 - bitnami/etcd: its entrypoint adds a pod without data, but takes the cluster for new while a listed member does not
-  answer.
+  answer. Its charts before 2025 set ETCD_INITIAL_CLUSTER_STATE, and with `new` the entrypoint adds nobody.
 - k0smotron: an init container adds a pod without data, after it has removed the member of its name. Its controller
   applies an empty updateStrategy.
 - Kubermatic: the launcher that starts etcd adds a pod that is not listed, and empties its directory before. Every 30 s
@@ -22,10 +22,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.pod_template import arguments, option
+from replace_etcd.kubernetes.pod_template import VARIABLE, arguments, option, without_comments
 from replace_etcd.models.discovery import WayBack
 
 KUBECEPTION = "kubeception"
+BITNAMI = "bitnami/etcd"
+SCRIPTS = "/opt/bitnami/scripts"
+ENTRYPOINT = (f"{SCRIPTS}/libetcd.sh", f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/healthcheck.sh")
+ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
+"""A log line of Milvus' build of these scripts, the only one that starts a member which somebody else has added."""
 LONGEST = 80
 
 
@@ -91,7 +96,7 @@ SHAPES = (
         command="/etcd-launcher",
     ),
     KnownShape(
-        "bitnami/etcd",
+        BITNAMI,
         WayBack.IMAGE,
         variable="ETCD_ON_K8S",
     ),
@@ -113,6 +118,38 @@ def recognise(stateful_set: Object, container: Object) -> tuple[KnownShape, list
         if signs := list(_signs(shape, stateful_set, container)):
             return shape, signs
     return KnownShape(""), []
+
+
+def why_not_adding(stateful_set: Object, container: Object) -> str:
+    """Return why the template of a product with `WayBack.IMAGE` would not add the new member; empty if it would."""
+    shape, _ = recognise(stateful_set, container)
+    if shape.name == BITNAMI:
+        return _why_bitnami_does_not_add(container)
+    if shape.command:
+        return "" if _command(shape, container) else f"its command does not run {shape.command}"
+    init_containers = stateful_set["spec"]["template"]["spec"].get("initContainers") or []
+    scripts = [without_comments(word) for each in init_containers for word in arguments(each)]
+    return "" if re.search(r"\bmember\s+add\b", " ".join(scripts)) else "no init container runs `member add`"
+
+
+def expects_entrypoint(stateful_set: Object, container: Object) -> bool:
+    """Whether the template is written for the scripts in `ENTRYPOINT`, and lets them run."""
+    return recognise(stateful_set, container)[0].name == BITNAMI and _keeps_entrypoint(container)
+
+
+def _keeps_entrypoint(container: Object) -> bool:
+    return not container.get("command") or SCRIPTS in " ".join(arguments(container))
+
+
+def _why_bitnami_does_not_add(container: Object) -> str:
+    variables = {entry["name"]: entry for entry in container.get("env") or []}
+    if not _keeps_entrypoint(container):
+        return "its command replaces the image's entrypoint"
+    if variables["ETCD_ON_K8S"].get("value", "yes").lower() not in ("yes", "true", "1"):
+        return "ETCD_ON_K8S is off"
+    if VARIABLE in variables and variables[VARIABLE].get("value") != "existing":
+        return f"{VARIABLE} is not `existing` in the template"
+    return ""
 
 
 def data_directory(container: Object) -> str | None:

@@ -7,6 +7,7 @@ policies.
 import copy
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import datetime
 
 from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid
@@ -142,3 +143,9 @@ def lasting_finalizers(pod: Object, survivors: list[Object]) -> list[str]:
         for each in pod["metadata"].get("finalizers") or []
         if each not in {*expected, *REMOVED_BY_KUBERNETES}
     ]
+
+
+def overdue_seconds(pod: Object, now: datetime | None) -> float:
+    """Return for how long a deleted pod has outlived its grace period; 0 if it is not deleted."""
+    end = pod["metadata"].get("deletionTimestamp")
+    return max(0.0, (now - datetime.fromisoformat(end)).total_seconds()) if end and now else 0.0

@@ -166,7 +166,7 @@ def _ports(pod: Object) -> Iterator[tuple[str, str]]:
 
 
 def _anti_affinity(pod: Object, node: Object, others: list[Object], nodes: list[Object]) -> Iterator[str]:
-    labels = _labels_by_node(nodes)
+    labels = _labels_by_node(nodes) if others else {}
     for other in others:
         there = labels.get(other["spec"].get("nodeName"), {})
         for owner, selected in ((pod, other), (other, pod)):
@@ -181,6 +181,8 @@ def _anti_affinity(pod: Object, node: Object, others: list[Object], nodes: list[
 
 def _affinity(pod: Object, node: Object, others: list[Object], nodes: list[Object]) -> Iterator[str]:
     terms = required(pod["spec"], "podAffinity") or []
+    if not terms:
+        return
     own = [pod["metadata"].get("namespace")]
     if any(term.get("namespaceSelector") is not None or term.get("namespaces", own) != own for term in terms):
         return  # the pods of other namespaces are not known

@@ -54,7 +54,7 @@ async def is_volume_lost(state: PreflightState, silent: Collection[str]) -> bool
         return False
     (pod,) = silent
     nodes = [node for node in await state.tools.cluster.find(NODE) if node_is_ready(node)]
-    for name in _claims(state.pods[pod]):
+    for name in claims_of(state.pods[pod]):
         claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
         bound = claim["spec"].get("volumeName") if claim else None
         volume = await state.tools.cluster.get(VOLUME, bound) if bound else None
@@ -82,10 +82,11 @@ def _claim_template(state: PreflightState) -> Object | None:
 
 
 def _other_claims(state: PreflightState) -> list[str]:
-    return [each for each in _claims(state.pods[state.replica]) if each != state.claim["metadata"]["name"]]
+    return [each for each in claims_of(state.pods[state.replica]) if each != state.claim["metadata"]["name"]]
 
 
-def _claims(pod: Object) -> list[str]:
+def claims_of(pod: Object) -> list[str]:
+    """Return the names of the claims that a pod mounts."""
     volumes = pod["spec"].get("volumes") or []
     return [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]
 

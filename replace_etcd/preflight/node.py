@@ -1,13 +1,19 @@
-"""Preflight, third part: the failed pod's volume and node, its eviction, and the drain."""
+"""Preflight, third part: the failed pod's volume and node, its eviction, the drain, and its successor."""
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.cordon import cordon_holders
 from replace_etcd.kubernetes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.nodes import deleted_node, node_is_ready, node_of_volume
 from replace_etcd.kubernetes.pod_template import NotFound, uses_claim
 from replace_etcd.kubernetes.scheduling import volume_fits
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.claims import check_claims, way_to_new_claim
 from replace_etcd.preflight.drain import check_drain, check_eviction, check_neighbours
-from replace_etcd.preflight.new_volume import claim_being_left
+from replace_etcd.preflight.image_scripts import check_image_scripts
+from replace_etcd.preflight.joining import check_joining
+from replace_etcd.preflight.new_pod import check_new_pod
 from replace_etcd.preflight.objects import find_certificates
 from replace_etcd.preflight.placement import check_readiness, look_elsewhere
 from replace_etcd.preflight.resume import is_half_done
@@ -15,7 +21,7 @@ from replace_etcd.preflight.state import PreflightState, run_check
 
 
 async def check_node(state: PreflightState) -> None:
-    """Check volume, node, eviction and drain."""
+    """Check volume, node, eviction and drain, and what the new pod needs."""
     await run_check(state, _volume, find_certificates, find_node)
     if state.node:
         await run_check(state, check_readiness)
@@ -23,6 +29,8 @@ async def check_node(state: PreflightState) -> None:
         await run_check(state, look_elsewhere)
     if state.node and not state.joins_only:
         await run_check(state, _utility_pod, look_elsewhere, check_eviction, check_neighbours, check_drain)
+    if state.findings.may_go_on and not (state.resume and state.resume.step is Phase.RESTORING):
+        await run_check(state, check_joining, check_image_scripts, check_new_pod, check_claims)
 
 
 async def _volume(state: PreflightState) -> None:
@@ -44,15 +52,7 @@ async def _volume(state: PreflightState) -> None:
             continue
         claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
         if claim is None:
-            again = f"kubectl -n {state.namespace} delete pod {state.replica}: both are created again"
-            way_out = again if claim_being_left(state) else "restore the claim first"
-            state.findings.refuse("volume", f"there is no claim {name}", way_out)
-            return
-        gone = claim["metadata"].get("deletionTimestamp")
-        if gone and claim["metadata"]["uid"] != claim_being_left(state):
-            evidence = f"the claim {name} is being deleted since {gone}"
-            way_out = "save its data first: it is deleted as soon as the pod ends"
-            state.findings.refuse("volume", evidence, way_out)
+            state.findings.refuse("volume", f"there is no claim {name}", way_to_new_claim(state))
             return
         state.claim = claim
         state.findings.ok("volume", f"claim {name}, data directory {state.data_path!r}")
@@ -72,7 +72,9 @@ async def _alone(state: PreflightState, claim: str) -> None:
         if uses_claim(pod, claim) and pod["metadata"]["name"] not in (state.replica, _utility_name(state))
     ]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {state.replica} mounts {claim}"
-    state.findings.judge("no other pod on the volume", not others, evidence, "delete those pods first")
+    commands = [delete_pod(state.namespace, pod) for pod in others if pod not in state.pods]
+    way_out = WayOut(sentence="delete those pods first", commands=commands)
+    state.findings.judge("no other pod on the volume", not others, evidence, way_out)
 
 
 async def find_node(state: PreflightState) -> None:
@@ -80,17 +82,14 @@ async def find_node(state: PreflightState) -> None:
     name = state.pods[state.replica]["spec"].get("nodeName") or await _node_of_the_volume(state)
     wished = state.request.node
     if name is None:
-        evidence = f"pod {state.replica} is not on any node"
-        state.findings.refuse(
-            "node",
-            evidence,
-            "make it schedulable first (kubectl describe pod shows why it is not)",
-            fatal=True,
-        )
+        conditions = (state.pods[state.replica].get("status") or {}).get("conditions") or []
+        said = [each.get("message") for each in conditions if each["type"] == "PodScheduled"]
+        evidence = ": ".join(filter(None, [f"pod {state.replica} is not on any node", *said]))
+        state.findings.refuse("node", evidence, "make it schedulable first", fatal=True)
         return
     if wished is not None and wished != name and not state.is_removed:  # it may have moved since
-        way_out = f"omit node from the request, or set it to {name}"
-        state.findings.refuse("node", f"{state.replica} is on {name}, not on {wished}", way_out)
+        omit = f"omit node from the request, or set it to {name}"
+        state.findings.refuse("node", f"{state.replica} is on {name}, not on {wished}", omit)
     nodes = await state.tools.cluster.find(NODE)  # a later check needs all of them
     node = next((each for each in nodes if each["metadata"]["name"] == name), None)
     if node is None:
@@ -102,7 +101,11 @@ async def find_node(state: PreflightState) -> None:
         evidence = f"{name} is cordoned, as by step 4 of the runbook; it is uncordoned with the new member"
         state.findings.warn("no cordon", evidence)
         state.cordon_is_ours, cordoned = True, False
-    way_out = f"kubectl uncordon {name}, or the new member could not start there; then start again"
+    way_out = WayOut(
+        sentence="let the new member start there",
+        commands=[kubectl("", "uncordon", name)],
+        afterwards="then start again",
+    )
     state.findings.judge(
         "no cordon", not cordoned, f"{name} is {'' if cordoned else 'not '}cordoned", way_out
     )
@@ -137,4 +140,5 @@ async def _utility_pod(state: PreflightState) -> None:
         state.findings.warn("utility Pod", evidence)
         return
     evidence = f"pod {name} already exists" if pod else f"there is no pod {name}"
-    state.findings.judge("utility Pod", pod is None, evidence, f"delete pod {name} first")
+    way_out = WayOut(sentence=f"delete pod {name} first", commands=[delete_pod(state.namespace, name)])
+    state.findings.judge("utility Pod", pod is None, evidence, way_out)

@@ -10,6 +10,9 @@ from datetime import UTC, datetime
 from replace_etcd.cluster import LEASE, NODE, POD, VOLUME, Object
 from replace_etcd.gather import gather
 from replace_etcd.kubernetes.cordon import cordon_holders
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.new_pod import new_pod
+from replace_etcd.kubernetes.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.scheduling import (
     excluded_domains,
@@ -17,11 +20,12 @@ from replace_etcd.kubernetes.scheduling import (
     soft_anti_affinity,
     volume_fits,
 )
+from replace_etcd.kubernetes.stateful_set import has_other_revision
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.new_volume import check_new_volume
 from replace_etcd.preflight.state import PreflightState
 
 NODES_SHOWN = 5
-CORDONED = "the taint node.kubernetes.io/unschedulable"
 
 
 async def check_readiness(state: PreflightState) -> None:
@@ -65,26 +69,50 @@ def renewed(lease: Object | None) -> str:
 
 
 async def look_elsewhere(state: PreflightState) -> None:
-    """Check which other nodes the failed pod could start on after its eviction."""
+    """Check which other nodes the new pod could start on after the eviction."""
     cluster = state.tools.cluster
-    pod, own = state.pods[state.replica], state.node["metadata"]["name"]
+    pod, own = _next_pod(state), state.node["metadata"]["name"]
     volume_name = state.claim.get("spec", {}).get("volumeName")
     nodes, pods = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
     volume = await cluster.get(VOLUME, volume_name) if volume_name else None
-    others = [other for other in pods if other["metadata"]["uid"] != pod["metadata"]["uid"]]
+    others = _others(state, pods)
     elsewhere = [node for node in nodes if node["metadata"]["name"] != own]
     state.volume_can_move = volume is None or any(volume_fits(volume, node) for node in elsewhere)
     repelling = excluded_domains(pod, others, nodes)
     kept = {node["metadata"]["name"]: obstacles(pod, node, volume, repelling) for node in elsewhere}
     _report(state, kept, soft=soft_anti_affinity(pod))
     if volume is not None and not state.volume_can_move and not state.node_ready:
-        places = [node for node in elsewhere if _can_take(node, obstacles(pod, node, None, repelling))]
-        await check_new_volume(state, places)
+        await check_new_volume(state, await other_places(state))
 
 
-def _can_take(node: Object, reasons: list[str]) -> bool:
-    """Whether a node can take the pod, if not now, then after the replacements that have cordoned it."""
-    return not reasons or (reasons == [CORDONED] and bool(cordon_holders(node)))
+async def other_places(state: PreflightState) -> list[Object]:
+    """Return the other nodes that can take the new pod: now, or after the replacements that have cordoned them."""
+    cluster, pod = state.tools.cluster, _next_pod(state)
+    nodes, pods = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
+    others = _others(state, pods)
+    candidates = (
+        node
+        for node in nodes
+        if node["metadata"]["name"] != state.node["metadata"]["name"]
+        and node_is_ready(node)
+        and (not node["spec"].get("unschedulable") or cordon_holders(node))
+    )
+    return [
+        node
+        for node in candidates
+        if not obstacles_on(node, pod, others=others, nodes=nodes)
+        and not obstacles_in_cluster(node, pod, others=others, nodes=nodes)
+    ]
+
+
+def _next_pod(state: PreflightState) -> Object:
+    """Return the failed pod, which has what admission adds, unless the template has changed since."""
+    pod = state.pods[state.replica]
+    return new_pod(state.stateful_set, state.replica) if has_other_revision(pod, state.stateful_set) else pod
+
+
+def _others(state: PreflightState, pods: list[Object]) -> list[Object]:
+    return [other for other in pods if other["metadata"]["name"] != state.replica]
 
 
 def _report(state: PreflightState, kept: dict[str, list[str]], *, soft: bool) -> None:
@@ -96,11 +124,14 @@ def _report(state: PreflightState, kept: dict[str, list[str]], *, soft: bool) ->
         if state.node_ready and not state.is_removed:
             # It would start within a second, with `existing` and while its old member is listed: the run would roll
             # back.
-            way_out = f"keep it off during the replacement: kubectl cordon {' '.join(free)}, then start again"
+            way_out = WayOut(
+                sentence="keep it off during the replacement",
+                commands=[kubectl("", "cordon", *free)],
+                afterwards="then start again",
+            )
             state.findings.refuse("start elsewhere", evidence, way_out)
         else:
-            way_out = "if it starts there, nothing is wiped"
-            state.findings.warn("start elsewhere", evidence, way_out)
+            state.findings.warn("start elsewhere", evidence, "if it starts there, nothing is wiped")
         return
     reasons = _grouped(kept) or "there is no other node"
     state.findings.ok("start elsewhere", f"it can only start on {own} ({reasons}){hint}")

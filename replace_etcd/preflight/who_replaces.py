@@ -6,6 +6,7 @@ from replace_etcd.models.discovery import WayBack
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "who replaces members"
+ADDS = "replace-etcd, which also adds the new one"
 
 
 def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> bool:
@@ -17,9 +18,12 @@ def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> boo
     if etcd is None:
         return False
     signs = ", ".join(etcd.evidence)
-    if etcd.way_back is WayBack.ADDED:
+    # The `existing` that an unfinished replacement has set does not hand the adding over to the image.
+    begun = state.record.pins if state.record else None
+    adds_already = etcd.joins_by_itself and begun is not None and not begun.joins_by_itself
+    if etcd.way_back is WayBack.ADDED or adds_already:
         product = f"{etcd.recognised_as}: {signs}" if signs else "no known product"
-        state.findings.ok(NAME, f"replace-etcd, which also adds the new one ({product})")
+        state.findings.ok(NAME, f"{ADDS} ({product})")
         return False
     does = "adds members by itself in" if etcd.joins_by_itself else "manages"
     evidence = f"{etcd.recognised_as} {does} {etcd.namespace}/{etcd.name}: {signs}"

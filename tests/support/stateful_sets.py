@@ -77,6 +77,9 @@ K0SMOTRON = labelled(
     stateful_set("kmc-a-etcd", command=["bash", "-c", "exec etcd --data-dir=/data --name $HOSTNAME"]),
     app="k0smotron",
 )
+K0SMOTRON["spec"]["template"]["spec"]["initContainers"] = [
+    {"name": "init", "image": "etcd", "command": ["bash", "-c", "etcdctl member add $HOSTNAME"]}
+]
 KUBERMATIC = stateful_set(
     "etcd", command=["/opt/bin/etcd-launcher", "run"], env=[POD_NAME | {"name": "POD_NAME"}]
 )

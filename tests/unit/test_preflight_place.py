@@ -39,7 +39,7 @@ def looks_at(*, ready: bool = True, affinity: Object | None = None) -> tuple[Pre
     state = PreflightState(etcd.tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings())
     state.replica, state.node = "kube-etcd-1", node("node-2", ready=ready)
     state.pods = {"kube-etcd-1": {"metadata": {"uid": "uid-1"}, "spec": {}}}
-    state.claim = {"spec": {"volumeName": "pv"}}
+    state.claim, state.stateful_set = {"spec": {"volumeName": "pv"}}, {"status": {}}
     etcd.objects = {
         (NODE.plural, "node-1"): node("node-1"),
         (NODE.plural, "node-2"): state.node,
@@ -126,7 +126,7 @@ async def test_a_node_that_another_replacement_has_cordoned_will_take_the_replic
     )
     state.request = state.request.model_copy(update={"new_volume": True})
     state.node_ready, template = False, {"metadata": {"name": "data"}, "spec": {"storageClassName": "disks"}}
-    state.stateful_set = {"spec": {"volumeClaimTemplates": [template]}}
+    state.stateful_set["spec"] = {"volumeClaimTemplates": [template]}
     state.claim["metadata"] = {"name": "data-kube-etcd-1"}
     etcd.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
     other = etcd.objects[NODE.plural, "node-1"]
@@ -155,7 +155,7 @@ async def test_a_deleted_node_is_not_waited_for(consent: bool) -> None:
     state.node, state.record = {}, None
     state.request = state.request.model_copy(update={"new_volume": consent})
     template = {"metadata": {"name": "data"}, "spec": {"storageClassName": "disks"}}
-    state.stateful_set = {"spec": {"volumeClaimTemplates": [template]}}
+    state.stateful_set["spec"] = {"volumeClaimTemplates": [template]}
     state.claim["metadata"] = {"name": "data-kube-etcd-1", "uid": "claim"}
     etcd.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
     await find_node(state)
