@@ -1,0 +1,319 @@
+"""The judgement, on evidence in the form in which Kubernetes and etcd give it."""
+
+import json
+import lzma
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from replace_etcd.diagnosis.etcd_log import read_log
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, Trouble
+from replace_etcd.diagnosis.evidence import Evidence, Logs, MajorityView, MemberEvidence, NodeEvidence
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
+from replace_etcd.diagnosis.process import TROUBLES
+from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
+from replace_etcd.errors import CommandFailed, NotStarted
+from replace_etcd.etcd.answers import Answer
+from replace_etcd.etcd.etcdctl import Alarm, HashKv, MemberStatus
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.plan import Member
+
+NOW = datetime(2026, 1, 1, 3, tzinfo=UTC)
+NAMES = [f"etcd-{ordinal}" for ordinal in range(3)]
+STATEFUL_SET = {"metadata": {"name": "etcd", "namespace": "tenant"}, "spec": {"replicas": 3}}
+LISTED = [
+    Member(id=f"a{n}", name=name, peer_urls=[f"https://{name}.etcd:2380"]) for n, name in enumerate(NAMES)
+]
+NO_ANSWER = Answer(error=CommandFailed("etcdctl", 1, "context deadline exceeded"))
+REFUSED_EXEC = Answer(error=NotStarted("403 Forbidden: admission webhook denied the request"))
+BACK_OFF = {"waiting": {"reason": "CrashLoopBackOff"}}
+
+
+def line(level, message, error="", caller="etcdmain/etcd.go:1"):
+    return json.dumps({"level": level, "caller": caller, "msg": message, "error": error}) + "\n"
+
+
+DAMAGED = line("fatal", "failed to read WAL, cannot be repaired", "walpb: crc mismatch")
+SERVED = line("info", "ready to serve client requests")
+OPENING = line("info", "opened backend db")
+NO_PEERS = line("warn", "prober detected unhealthy status", "dial tcp 10.0.0.1:2380: i/o timeout")
+
+
+def running(seconds=3600):
+    return {"running": {"startedAt": (NOW - timedelta(seconds=seconds)).isoformat()}}
+
+
+def pod(state, ended=None, *, metadata=None, node="node", restarts=1, **status):
+    own = {"name": "etcd", "image": "etcd:3", "state": state, "restartCount": restarts}
+    own |= {"lastState": {"terminated": ended}} if ended else {}
+    spec = {"nodeName": node, "containers": [{"name": "etcd", "resources": {"limits": {"memory": "1Gi"}}}]}
+    return {"metadata": metadata or {}, "spec": spec, "status": {"containerStatuses": [own], **status}}
+
+
+def answering(ordinal, **fields):
+    usual = {"member_id": f"a{ordinal}", "cluster_id": "c", "version": "3.6.0", "leader_id": "a0"}
+    status = MemberStatus(**(usual | {"raft_index": 9, "raft_applied_index": 9, "revision": 5} | fields))
+    return MemberEvidence(NAMES[ordinal], "etcd", pod(running()), Answer(value=status))
+
+
+def silent(found, ordinal=1, **fields):
+    return MemberEvidence(NAMES[ordinal], "etcd", found, **({"answer": NO_ANSWER} | fields))
+
+
+def crashed(log, code=1, ordinal=1, **fields):
+    return silent(pod(BACK_OFF, {"exitCode": code}), ordinal, logs=Logs(log), **fields)
+
+
+def event(reason, message):
+    return {"reason": reason, "message": message}
+
+
+def diagnosed(*changed, **view):
+    members = {member.name: member for member in (*map(answering, range(3)), *changed)}
+    majority = MajorityView(**({"members": LISTED} | view))
+    return diagnose(Evidence(STATEFUL_SET, list(members.values()), NOW, majority))
+
+
+def hashes(*values):
+    return {
+        name: HashKv(hash=value, compact_revision=1)
+        for name, value in zip(NAMES, values, strict=True)
+        if value
+    }
+
+
+def test_the_summary_is_cause_survivors_and_cure():
+    assert diagnosed(crashed(DAMAGED)).summary == (
+        "etcd-1 crashes: its log is damaged (`walpb: crc mismatch`). The other two are healthy."
+        " A replacement cures this."
+    )
+
+
+def test_a_trouble_in_the_log_is_cured_by_a_replacement_only_if_it_lies_in_the_data():
+    assert set(TROUBLES) == set(Trouble)
+    assert {
+        each for each, (cause, _) in TROUBLES.items() if cause.cure is Cure.REPLACE
+    } == CURED_BY_REPLACEMENT
+
+
+def test_no_real_log_of_a_trouble_in_the_environment_leads_to_a_replacement():
+    recorded = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))
+    logs = [run["log"] for release in recorded.values() for run in release.values()]
+    of_environment = [
+        log
+        for log in logs
+        if (found := read_log(log)) and found.fatal and found.trouble not in CURED_BY_REPLACEMENT
+    ]
+    assert len(of_environment) > 100
+    assert {diagnosed(crashed(log)).cure for log in of_environment} == {Cure.REPAIR}
+
+
+INIT = {"name": "prepare", "state": BACK_OFF, "lastState": {"terminated": {"exitCode": 3}}}
+UNSCHEDULED = [{"type": "PodScheduled", "status": "False", "message": "untolerated taint"}]
+KILLED_BY_PROBE = [
+    event("Unhealthy", "Liveness probe failed: connection refused"),
+    event("Killing", "Container etcd failed liveness probe, will be restarted"),
+]
+CREATING = {"waiting": {"reason": "ContainerCreating"}}
+OOM = {"exitCode": 137, "reason": "OOMKilled"}
+
+
+@pytest.mark.parametrize(
+    ("member", "cause", "words"),
+    [
+        *((silent(pod({"waiting": {"reason": reason}})), Cause.IMAGE, reason) for reason in IMAGE_REASONS),
+        *(
+            (
+                silent(pod({"waiting": {"reason": reason, "message": "why"}})),
+                Cause.CONTAINER,
+                f"{reason}: why",
+            )
+            for reason in (
+                "CreateContainerConfigError",
+                "RunContainerError",
+                "PostStartHookError",
+                "NewIn2030",
+            )
+        ),
+        (silent(None, events=[event("FailedCreate", "exceeded quota")]), Cause.NO_POD, "exceeded quota"),
+        (silent(pod({}, node="", conditions=UNSCHEDULED)), Cause.UNSCHEDULABLE, "untolerated taint"),
+        (silent(pod({}, phase="Failed", reason="Evicted")), Cause.REJECTED_BY_NODE, "Evicted"),
+        (
+            silent(pod(BACK_OFF, metadata={"deletionTimestamp": "x", "finalizers": ["a/b"]})),
+            Cause.TERMINATING,
+            "a/b",
+        ),
+        (silent(pod(CREATING)), Cause.STARTING, "is starting"),
+        (silent(pod(CREATING), events=[event("FailedScheduling", "earlier")]), Cause.STARTING, "is starting"),
+        (silent(pod(CREATING), events=[event("FailedMount", "no secret")]), Cause.VOLUME, "no secret"),
+        (
+            silent(pod(CREATING), events=[event("FailedAttachVolume", "Multi-Attach")]),
+            Cause.VOLUME,
+            "Multi-Attach",
+        ),
+        (silent(pod(CREATING), events=[event("FailedCreatePodSandBox", "no IP")]), Cause.NETWORK, "no IP"),
+        (silent(pod(CREATING), events=[event("NewIn2030", "why")]), Cause.CONTAINER, "NewIn2030: why"),
+        (
+            silent(
+                pod({"waiting": {"reason": "PodInitializing"}}, initContainerStatuses=[INIT]),
+                logs=Logs("no\n"),
+            ),
+            Cause.INIT_CONTAINER,
+            "prepare fails (exit code 3: `no`)",
+        ),
+        (silent(pod(BACK_OFF, OOM), logs=Logs(OPENING)), Cause.OUT_OF_MEMORY, "OOMKilled"),
+        (silent(pod(BACK_OFF, OOM), logs=Logs(unread="403 Forbidden")), Cause.OUT_OF_MEMORY, "OOMKilled"),
+        (silent(pod(running(40), OOM), logs=Logs(OPENING, OPENING)), Cause.OUT_OF_MEMORY, "OOMKilled"),
+        (silent(pod(running(), OOM), logs=Logs(OPENING, OPENING)), Cause.HANGS, "hangs"),
+        (
+            silent(pod(BACK_OFF, {"exitCode": 128, "reason": "StartError", "message": "no etcd"})),
+            Cause.CONTAINER,
+            "no etcd",
+        ),
+        (crashed("sh: exec format error\n", 126), Cause.CONTAINER, "ends before etcd starts"),
+        (crashed("", 1), Cause.CONTAINER, "without a log"),
+        (crashed(SERVED, 0, events=KILLED_BY_PROBE), Cause.PROBE, "connection refused"),
+        (crashed(NO_PEERS, 137, events=KILLED_BY_PROBE), Cause.NETWORK, "i/o timeout"),
+        (crashed(DAMAGED, 1, events=KILLED_BY_PROBE), Cause.DAMAGED_DATA, "crc mismatch"),
+        (crashed(SERVED, 137), Cause.STARTING, "was killed"),
+        (crashed(line("fatal", "the moon is full")), Cause.UNKNOWN_ERROR, "the moon is full"),
+        (
+            silent(pod(BACK_OFF, {"exitCode": 1}), logs=Logs(unread="403")),
+            Cause.UNEXPLAINED,
+            "could not be read",
+        ),
+        (crashed(DAMAGED, node=NodeEvidence("node", is_ready=False)), Cause.NODE_DOWN, "node is not Ready"),
+        (silent(pod(running()), logs=Logs(NO_PEERS + SERVED)), Cause.HANGS, "hangs"),
+        (silent(pod(running()), logs=Logs(NO_PEERS, recent=NO_PEERS)), Cause.NETWORK, "i/o timeout"),
+        (silent(pod(running(3)), logs=Logs(OPENING)), Cause.STARTING, "has just started"),
+        (silent(pod(running(3)), logs=Logs(DAMAGED)), Cause.DAMAGED_DATA, "crc mismatch"),
+        (silent(pod(running()), logs=Logs("waiting for DNS\n")), Cause.STARTING, "waiting for DNS"),
+        (silent(pod(running()), is_held=True), Cause.BUSY, "defragmentation"),
+        (
+            silent(pod(running()), answer=REFUSED_EXEC, logs=Logs(SERVED)),
+            Cause.NOT_ASKED,
+            "admission webhook",
+        ),
+        (answering(1, leader_id="0"), Cause.NETWORK, "is cut off"),
+        (answering(1, cluster_id="d", leader_id="a1"), Cause.OTHER_CLUSTER, "another cluster"),
+        (answering(1, leader_id="a1"), Cause.OTHER_CLUSTER, "a cluster of its own"),
+        (answering(1, cluster_id="d", leader_id="0", revision=6), Cause.NEWER_DATA, "revision 6, not 5"),
+        (answering(1, learner=True), Cause.NOT_PROMOTED, "learner"),
+    ],
+)
+def test_one_failed_member_has_its_cause_in_the_words_of_the_tool(member, cause, words):
+    diagnosis = diagnosed(member)
+    (found,) = diagnosis.failed
+    assert (found.pod, found.cause, diagnosis.cure) == ("etcd-1", cause, cause.cure)
+    assert words in found.finding
+    assert "quorum" not in diagnosis.summary
+    assert (found.way_out is None) is (cause.cure in (Cure.REPLACE, Cure.UNKNOWN))
+
+
+def test_an_unknown_error_comes_with_the_last_lines_and_without_passwords():
+    log = "+ etcdctl --user root:hunter2 member list\n+ ETCD_ROOT_PASSWORD='hunter 2'\n" + line(
+        "fatal", "oops"
+    )
+    diagnosis = diagnosed(crashed(log))
+    assert diagnosis.failed[0].log[-1] == "fatal: oops"
+    assert len(diagnosis.failed[0].log) == 3
+    assert "hunter" not in diagnosis.model_dump_json()
+    assert "the old data is kept" in diagnosis.summary
+
+
+def test_the_member_list_decides_whether_a_member_was_removed():
+    removed = line("warn", "server error", "the member has been permanently removed from the cluster")
+    assert diagnosed(crashed(DAMAGED), members=LISTED[::2]).failed[0].cause is Cause.REMOVED
+    assert diagnosed(crashed(removed, 0), members=LISTED[::2]).failed[0].cause is Cause.REMOVED
+    assert diagnosed(crashed(removed, 0)).failed[0].cause is Cause.UNKNOWN_ERROR
+
+
+def corrupt(member):
+    return [Alarm(member_id=member, alarm="CORRUPT")]
+
+
+@pytest.mark.parametrize(
+    ("changed", "view", "wrong", "cure"),
+    [
+        ((), {"hashes": hashes(1, 1, 1), "alarms": []}, [], Cure.NONE_NEEDED),
+        ((), {"hashes": hashes(1, 2, 1)}, ["etcd-1"], Cure.REPLACE),
+        ((), {"hashes": hashes(2, 1, 1)}, ["etcd-0"], Cure.REPLACE),
+        ((), {"hashes": hashes(1, 2, 3)}, [], Cure.REPAIR),
+        ((), {"hashes": hashes(1, 1, 1), "alarms": corrupt("a1")}, ["etcd-1"], Cure.REPLACE),
+        ((), {"hashes": hashes(2, 1, 1), "alarms": corrupt("a1") + corrupt("a2")}, ["etcd-0"], Cure.REPLACE),
+        ((), {"hashes": hashes(1, 1, 2), "alarms": corrupt("0")}, ["etcd-2"], Cure.REPLACE),
+        ((), {"hashes": hashes(1, 1, 1), "alarms": corrupt("0")}, [], Cure.REPAIR),
+        (
+            (),
+            {"hashes": hashes(1, 1, 1), "alarms": [Alarm(member_id="a1", alarm="NOSPACE")]},
+            [],
+            Cure.REPAIR,
+        ),
+        ((answering(1, version="3.5.0"),), {"hashes": hashes(1, 2, 1)}, [], Cure.REPAIR),
+        ((answering(1, revision=4),), {"why_no_hashes": "future revision"}, ["etcd-1"], Cure.REPLACE),
+        (
+            (answering(1, revision=4, raft_applied_index=8),),
+            {"why_no_hashes": "future"},
+            [],
+            Cure.NONE_NEEDED,
+        ),
+        ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 2)}, ["etcd-1"], Cure.REPAIR),
+        ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 1), "alarms": corrupt("a1")}, ["etcd-1"], Cure.REPLACE),
+        ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 1), "alarms": corrupt("a2")}, ["etcd-1"], Cure.REPAIR),
+    ],
+)
+def test_only_a_majority_that_agrees_proves_a_member_wrong(changed, view, wrong, cure):
+    diagnosis = diagnosed(*changed, **view)
+    assert ([member.pod for member in diagnosis.failed], diagnosis.cure) == (wrong, cure)
+
+
+@pytest.mark.parametrize(
+    ("changed", "cure"),
+    [
+        ((answering(0, leader_id="0"), crashed(DAMAGED), crashed(DAMAGED, ordinal=2)), Cure.RESTORE),
+        ([answering(ordinal, leader_id="0") for ordinal in range(3)], Cure.RESTORE),
+        ((answering(0), crashed(DAMAGED), crashed(DAMAGED, ordinal=2)), Cure.RESTORE),
+        ((crashed(DAMAGED), silent(pod(running()), 2, answer=REFUSED_EXEC)), Cure.UNKNOWN),
+        ((silent(pod(running()), 0), silent(pod(running()), 1)), Cure.UNKNOWN),  # etcd-2 follows etcd-0
+    ],
+)
+def test_the_quorum_is_lost_only_if_no_majority_can_follow_one_leader(changed, cure):
+    diagnosis = diagnosed(*changed)
+    assert diagnosis.cure is cure
+    assert ("the quorum is lost" in diagnosis.summary) is (cure is Cure.RESTORE)
+
+
+def test_a_lost_quorum_is_not_restored_if_the_pods_only_lack_their_image():
+    no_image = pod({"waiting": {"reason": "ImagePullBackOff"}})
+    diagnosis = diagnosed(answering(0, leader_id="0"), silent(no_image), silent(no_image, 2))
+    assert "try this before a restore" in diagnosis.way_out.sentence
+
+
+def test_the_pod_is_not_to_be_deleted_if_its_claim_would_go_with_it():
+    member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
+    edit, delete = diagnosed(member).way_out.commands
+    assert '"OnDelete"' in edit
+    assert '"memory":"2048Mi"' in edit
+    assert delete == "kubectl -n tenant delete pod etcd-1"
+    terminating = replace(member, claims=[{"metadata": {"deletionTimestamp": "now"}}])
+    assert diagnosed(terminating).way_out.commands == [edit]
+
+
+@pytest.mark.parametrize(
+    ("cause", "state", "restarts", "seconds", "holds"),
+    [
+        (Cause.VOLUME_FULL, BACK_OFF, 0, 0, False),
+        (Cause.VOLUME_FULL, BACK_OFF, 1, 0, True),
+        (Cause.CERTIFICATE, BACK_OFF, 2, 0, False),  # its peers do not know its address yet
+        (Cause.NETWORK, BACK_OFF, 9, 900, False),
+        (Cause.IMAGE, {"waiting": {"reason": "InvalidImageName"}}, 0, 0, True),
+        (Cause.IMAGE, {"waiting": {"reason": "ImagePullBackOff"}}, 0, 0, False),
+        (Cause.IMAGE, {"waiting": {"reason": "ImagePullBackOff"}}, 0, LASTING_SECONDS, True),
+        (Cause.VOLUME, CREATING, 0, 300, False),  # a network volume leaves a dead node after six minutes
+    ],
+)
+def test_a_wait_holds_only_if_waiting_cannot_help(cause, state, restarts, seconds, holds):
+    assert needs_a_person(Finding(cause, ""), silent(pod(state, restarts=restarts)), seconds) is holds
