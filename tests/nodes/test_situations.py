@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.nodes import causes
+from tests.nodes import causes, failures
 from tests.nodes.situation import broken_promises, play, produce
 
 pytestmark = [pytest.mark.needs("real nodes"), pytest.mark.asyncio(loop_scope="module")]
 
-SITUATIONS = [*causes.SITUATIONS]
+SITUATIONS = [*causes.SITUATIONS, *failures.SITUATIONS]
 
 
 @pytest.fixture(scope="module")
