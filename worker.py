@@ -26,6 +26,7 @@ from activities.etcd_members import EtcdMemberActivities
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
 from activities.notifications import NotificationActivities
+from activities.old_data import OldDataActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.preflight import PreflightActivities
 from activities.replacement_record import RecordActivities
@@ -71,6 +72,7 @@ STEPS = (
     UtilityPodActivities,
     EtcdMemberActivities,
     DataDirectoryActivities,
+    OldDataActivities,
     VolumeClaimActivities,
     RestartActivities,
     VerificationActivities,

@@ -1,9 +1,7 @@
 """Step 7 of the runbook: empty the data directory of the removed member, and no other.
 
-If a running etcd loses its files, every health check passes until its next restart. So the command checks itself,
-inside the utility Pod, where no lost connection can separate the check from the deletion. The Pod and the run must be
-those of the order, and nobody may hold the lock of `member/snap/db`. Only what one atomic `mv` has moved aside is
-deleted (docs/contract.md, Fencing, 4).
+This step checks what only the API server and the survivors know. The command checks the rest by itself, inside the
+utility Pod (`replace_etcd/kubernetes/wipe.py`).
 """
 
 from replace_etcd.cluster import POD
@@ -13,6 +11,14 @@ from replace_etcd.etcd.survivors import Survivors, output_of
 from replace_etcd.kubernetes.cordon import keep_cordoned
 from replace_etcd.kubernetes.pod_template import uses_claim
 from replace_etcd.kubernetes.utility_pod import CONTAINER, data_directory, log_directory
+from replace_etcd.kubernetes.wipe import (
+    OLD_DATA,
+    REFUSALS,
+    Mode,
+    old_data_on_volume,
+    why_not_wiped,
+    wipe_command,
+)
 from replace_etcd.models.orders import Done, UtilityPodOrder
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
@@ -20,59 +26,9 @@ from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
 WIPE_SECONDS = 300.0
-REFUSED_EXIT_CODES = {
-    21: "the utility Pod was replaced by another one",
-    22: "an etcd is running on this directory",
-    23: "member/ is not the directory that was there when the utility Pod became Ready",
-    24: "the data directory is a link, or not on the volume",
-}
-# $1 data directory, $2 POD_UID, $3 run token, $4 inode of member/ ("" if there was none), $5 token of the attempt,
-# $6 directory of the log ("" if it is in the data directory), of which only the files of etcd are deleted
-WIPE = r"""
-set -eu
-directory=$1 log=${6:-}
-[ "${POD_UID:-}" = "$2" ] && [ "${RUN_TOKEN:-}" = "$3" ] || exit 21
-for path in "$directory" "${log:-$directory}"; do
-  case $path in *..*) exit 24 ;; /var/lib/etcd|/var/lib/etcd/*) ;; *) exit 24 ;; esac
-done
-if [ -d "$log" ]; then
-  [ "$(cd "$log" && pwd -P)" = "$log" ] || exit 24
-  mkdir -p "$directory"
-else
-  log=
-fi
-[ -e "$directory" ] || exit 0
-cd "$directory"
-[ "$(pwd -P)" = "$directory" ] || exit 24
-aside=.replaced-$5
-guard() {
-  if [ -e member ] && [ "$(stat -c %i member)" != "$1" ]; then exit 23; fi
-}
-put_aside() {
-  mkdir -p "$aside"
-  if [ -e member ]; then mv member "$aside"/; fi
-  if [ -n "$log" ]; then find "$log" -maxdepth 1 -name '*.wal' -exec mv -f '{}' "$aside"/ ';'; fi
-}
-if [ -n "$4" ]; then guard "$4"; fi
-if command -v flock >/dev/null 2>&1 && [ -f member/snap/db ]; then
-  exec 9<member/snap/db
-  flock -n 9 || exit 22
-  put_aside
-  exec 9<&-
-else # without a lock only the inode tells: a member/ that was not there at first must not be deleted
-  guard "$4"
-  put_aside
-fi
-find . -mindepth 1 -maxdepth 1 ! -name lost+found ! -name "$aside" ! -name '.replaced-*' -exec mv -f '{}' "$aside"/ ';'
-find . -mindepth 1 -maxdepth 1 -name '.replaced-*' -exec rm -rf '{}' +
-find . -mindepth 1 -maxdepth 1 ! -name lost+found
-if [ -n "$log" ]; then find "$log" -maxdepth 1 -name '*.wal'; fi
-"""
-
-
 # $@ data directory, and that of the log; the beginning of a log of etcd says to which member it belongs
-BEGINNING_OF_LOG = r"""
-log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' | sort | head -n 1)
+BEGINNING_OF_LOG = rf"""
+log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' ! -path '*/{OLD_DATA}*' | sort | head -n 1)
 if [ -n "$log" ]; then head -c 4096 "$log"; fi
 """
 READ_SECONDS = 30.0
@@ -106,20 +62,23 @@ class DataDirectoryActivities:
             await self._must_be_removed(order)
             await self._volume_must_be_free(order)
             await attempt.check_before_change()
-            command = ["/bin/sh", "-c", WIPE, "sh", data_directory(pins), order.utility_uid]
-            command += [order.fence.first_run_id, order.member_inode, attempt.token, log_directory(pins)]
+            command = wipe_command(
+                pins,
+                Mode.WIPE,
+                uid=order.utility_uid,
+                run=order.fence.first_run_id,
+                inode=order.member_inode,
+                token=attempt.token,
+            )
             answer = await self._tools.cluster.execute(
                 pins.user_cluster, self._utility_pod(order), CONTAINER, command, seconds=WIPE_SECONDS
             )
-        if answer.exit_code in REFUSED_EXIT_CODES:
-            raise PreconditionFailed(f"nothing was deleted: {REFUSED_EXIT_CODES[answer.exit_code]}")
+        if answer.exit_code in REFUSALS:
+            raise PreconditionFailed(f"nothing was deleted: {why_not_wiped(answer)}")
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
-        if answer.stdout.strip():
-            raise CommandFailed(
-                "emptying the data directory", 0, f"these files are still there: {answer.stdout}"
-            )
-        return Done(note=f"{pins.data_path} on {pins.claim} is empty")
+        kept = f"; its old data is in {old_data_on_volume(pins)}" if pins.keeps_old_data else ""
+        return Done(note=f"{pins.data_path} on {pins.claim} is empty{kept}")
 
     async def _must_be_removed(self, order: UtilityPodOrder) -> None:
         """A successor that somebody has added may be listed, as long as it has neither started nor any data."""

@@ -9,9 +9,12 @@ from dataclasses import replace
 from temporalio import activity
 
 from replace_etcd.gather import gather
+from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.orders import Preflighted
+from replace_etcd.models.plan import Pins
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.admission import check_admission
+from replace_etcd.preflight.admission import admit_pods
+from replace_etcd.preflight.client_pod import choose_client_endpoint
 from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
 from replace_etcd.preflight.new_member import check_new_member
 from replace_etcd.preflight.node import check_node
@@ -24,13 +27,17 @@ from replace_etcd.preflight.state import (
     Findings,
     PreflightState,
 )
-from replace_etcd.preflight.utility_image import check_utility_image
+from replace_etcd.preflight.trial import (
+    delete_left_over_trial,
+    name_files_of_full_volume,
+    try_image_and_volume,
+)
 from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
 
 class PreflightActivities:
-    """The step that changes nothing: all that it creates is a Pod that tries an image, and it deletes that again."""
+    """The step that changes nothing: it creates only the trial Pod, and deletes that Pod again."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -48,15 +55,32 @@ class PreflightActivities:
             run_id=info.workflow_run_id or "",
             patient=info.attempt < TRIES,
         )
-        await run_checks(state, check_admin_cluster, check_objects, check_etcd)
+        await run_checks(state, check_admin_cluster, delete_left_over_trial, check_objects, check_etcd)
+        pins = None
         if findings.may_go_on:  # the other checks run while the failed member is watched
-            others = (check_rights, check_survivors, check_rollout, check_new_member, check_node)
-            await gather(run_checks(state, check_silence), run_checks(state, *others))
+            _, pins = await gather(run_checks(state, check_silence), _check_the_rest(state))
         else:  # a missing right may be the reason
             await run_checks(state, check_rights)
-        pins = None if findings.refused else pins_of(state)
-        if pins is not None and not state.joins_only:
-            await check_admission(state, pins)
-            await check_utility_image(state, pins)
-            pins = None if findings.refused else pins
+        if findings.refused and state.cause is Cause.VOLUME_FULL:
+            await name_files_of_full_volume(state)
+        pins = None if findings.refused else pins
         return Preflighted(plan=plan_of(state, pins), note=summary(findings.checks))
+
+
+async def _check_the_rest(state: PreflightState) -> Pins | None:
+    """Return the pins, unless a check has refused before the Pods of the run could be tried."""
+    others = (
+        check_rights,
+        check_survivors,
+        choose_client_endpoint,
+        check_rollout,
+        check_new_member,
+        check_node,
+    )
+    await run_checks(state, *others)
+    if state.findings.refused:
+        return None
+    pins = await admit_pods(state, pins_of(state))
+    if not state.joins_only and not state.findings.refused:
+        await try_image_and_volume(state, pins)
+    return pins

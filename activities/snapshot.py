@@ -147,7 +147,7 @@ class SnapshotActivities:
         transfer: Transfer,
     ) -> Snapshot:
         report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
-        await source.save(survivor.client_urls[0])
+        await source.save(await source.reachable_url(survivor))
         size, status = await source.status()
         with _directory_errors():
             path = await asyncio.to_thread(self._path, order, survivor, transfer.directory)

@@ -6,42 +6,30 @@ SIGTERM, so that its deletion takes 32 s.
 """
 
 from replace_etcd.cluster import NODE, POD, Object
-from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed
+from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.answers import AnswerKind, kind_of
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.kubernetes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.nodes import node_is_ready
 from replace_etcd.kubernetes.pod_template import is_ready, uses_claim
 from replace_etcd.kubernetes.utility_pod import (
-    CONTAINER,
-    DATA,
     RUN_LABEL,
     credentials_of_client,
-    data_directory,
     utility_pod,
     utility_pod_name,
     why_not_ready,
 )
 from replace_etcd.models.orders import Left, Order, UtilityPodReady
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import Check, Pins, Verdict
 from replace_etcd.preflight.certificates import check_in_utility_pod
+from replace_etcd.preflight.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 90.0
 GONE_SECONDS = 60.0
-EXEC_SECONDS = 20.0
-# $1 data directory, $2 root of the volume. If the data directory were wrong, the wipe would have no effect. So if
-# there is no member/ in it, there may be none elsewhere on the volume either, except what an interrupted wipe has
-# moved aside.
-LOOK = r"""
-for tool in sh mv rm find stat sleep; do command -v "$tool" >/dev/null || exit 3; done
-[ -e "$1/member" ] && exec stat -c %i "$1/member"
-found=$(find "$2" -maxdepth 6 -type d -path '*/member/wal' ! -path '*/.replaced-*')
-[ -z "$found" ] || { echo "$found"; exit 4; }
-"""
 
 
 class UtilityPodActivities:
@@ -53,7 +41,7 @@ class UtilityPodActivities:
 
     @step(attempt=150, total=400, waits=True, interruptible=True, undo=("delete_utility_pod",))
     async def create_utility_pod(self, order: Order) -> UtilityPodReady:
-        """Create the Pod, or adopt this run's own after a retry; wait until it is Ready, then try its tools.
+        """Create the Pod, or adopt this run's own after a retry; wait until it is Ready, then try the wipe.
 
         The result has the inode of `member/`, which the wipe checks if the image has no `flock`.
         """
@@ -79,7 +67,7 @@ class UtilityPodActivities:
             uid = pod["metadata"]["uid"]
             report_progress(f"waiting until pod {name} is Ready")
             await self._wait_until_ready(pod)
-            inode = await self._inspect(pins, name)
+            trial = await self._try_volume(order, pod)
             note = f"pod {name} on {pins.node}, {pins.claim} mounted"
             if pins.volume_to_leave:
                 note = f"pod {name} on {pins.utility_node}, without {pins.claim}"
@@ -87,7 +75,8 @@ class UtilityPodActivities:
                 note += await check_in_utility_pod(self._tools, pins, name)
             if pins.client_secret:
                 await self._must_administer_etcd(pins)
-        return UtilityPodReady(uid=uid, member_inode=inode, note=note)
+        note += "".join(f"; {check.evidence}" for check in trial.checks if check.verdict is Verdict.WARN)
+        return UtilityPodReady(uid=uid, member_inode=trial.member_inode, checks=trial.checks, note=note)
 
     @step(attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
     async def delete_utility_pod(self, order: Order) -> Left:
@@ -183,25 +172,19 @@ class UtilityPodActivities:
         if not uses_claim(pod, order.pins.claim) and not order.pins.volume_to_leave:
             raise PreconditionFailed(f"pod {name} does not mount {order.pins.claim}")
 
-    async def _inspect(self, pins: Pins, name: str) -> str:
-        """Try the tools, and return the inode of `member/`; empty if the volume is wiped."""
-        directory = data_directory(pins)
-        answer = await self._tools.cluster.execute(
-            pins.user_cluster,
-            name,
-            CONTAINER,
-            ["/bin/sh", "-c", LOOK, "sh", directory, DATA],
-            seconds=EXEC_SECONDS,
-        )
-        if answer.exit_code == 3:
-            raise CommandFailed(
-                "looking for sh, mv, rm, find, stat and sleep in the utility Pod's image", 3, answer.stderr
-            )
-        if answer.exit_code == 4 and not pins.is_removed:
-            raise PreconditionFailed(
-                f"the data is not in {directory}, but in {answer.stdout.strip()}: nothing was changed"
-            )
-        return answer.stdout.strip() if answer.exit_code == 0 else ""
+    async def _try_volume(self, order: Order, pod: Object) -> VolumeTrial:
+        """Fail if the wipe would fail, or leave too little room; no retry repairs either."""
+        pins = order.pins
+        trial = await try_volume(self._tools.cluster, pins, pod, order.fence.first_run_id)
+        if pins.volume_to_leave:  # the Pod has an emptyDir instead, so only its tools matter
+            trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
+        if refusals := [f"{check.evidence} ({check.way_out})" for check in trial.checks if _refuses(check)]:
+            raise (NoProgress if pins.is_removed else PreconditionFailed)("; ".join(refusals))
+        return trial
+
+
+def _refuses(check: Check) -> bool:
+    return check.verdict is Verdict.REFUSE
 
 
 def _is_ours(pod: Object, order: Order) -> bool:

@@ -28,6 +28,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.node import NodeActivities as Node
+    from activities.old_data import OldDataActivities as OldData
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.preflight import PreflightActivities
     from activities.replacement_record import RecordActivities as Record
@@ -162,7 +163,7 @@ class ReplaceEtcdReplica:
             raise StepFailed("preflight", "PreflightRefused", refusal(plan))
         in_its_turn = approved is not None and approved.in_its_turn and plan.pins.in_its_turn
         bound = self._questions.approved and (self._steps.way_back or in_its_turn)
-        if bound and plan.pins != approved and not _only_as_asked(approved, plan.pins, moved=moved):
+        if bound and not _only_as_asked(approved, plan.pins, moved=moved):
             raise StepFailed("preflight", "Moved", "the cluster has changed since the plan was approved")
         if node is not None and plan.pins.node != node:
             raise StepFailed("preflight", "Moved", f"{plan.pins.replica} has left {node} meanwhile")
@@ -176,7 +177,11 @@ class ReplaceEtcdReplica:
                 await self._recovery.hold(error, self._request.limits)
 
     async def _preflight(self) -> Plan:
-        request = self._request.model_copy(update={"drain": self._request.drain_mode})
+        # Only a plan that a person is still to approve needs the trial Pod for its list of files.
+        asks = self._request.require_approval and not self._questions.approved
+        request = self._request.model_copy(
+            update={"drain": self._request.drain_mode, "require_approval": asks}
+        )
         replica = request.failed_replica or "the failed replica"
         looked = await self._steps.run_read_only(
             PreflightActivities.preflight, request, f"preflight for {replica} of {request.user_cluster}"
@@ -192,7 +197,10 @@ class ReplaceEtcdReplica:
         resume = plan.resume or Resume(step=Phase.PREFLIGHT, why="")
         furthest = Phase.REJOINING if pins.in_its_turn else resume.step
         self._steps.bind(
-            pins, self._request.limits, previous_run_ids=resume.previous_run_ids, furthest=furthest
+            plan.pins_for_steps(pins),
+            self._request.limits,
+            previous_run_ids=resume.previous_run_ids,
+            furthest=furthest,
         )
         self._steps.removal = self._steps.removal.after_preflight(
             is_removed=pins.is_removed, in_its_turn=pins.in_its_turn
@@ -218,7 +226,8 @@ class ReplaceEtcdReplica:
 
     def _take_approval(self, parent: Parent, pins: Pins) -> None:
         """People have approved this plan together with others; one that differs is not carried out."""
-        if not parent.has_approved(pins):
+        deleting = pins.model_copy(update={"keeps_old_data": False})  # keeping it needs no new approval
+        if not (parent.has_approved(pins) or parent.has_approved(deleting)):
             why = f"the cluster has changed since the plan was approved; {_nothing_changed()}"
             self._report.fail(Outcome.REFUSED, why)
         self._questions.approve(parent.approval)
@@ -366,7 +375,10 @@ class ReplaceEtcdReplica:
 
     async def _create_utility_pod(self, pins: Pins) -> UtilityPodReady:
         """Step 6 of the runbook, early: a wrong image, Secret or volume is found while there is a way back."""
-        return await self._steps.run(Utility.create_utility_pod, f"utility Pod with {pins.claim}")
+        utility = await self._steps.run(Utility.create_utility_pod, f"utility Pod with {pins.claim}")
+        if self._report.plan:
+            self._report.plan = self._report.plan.with_checks(utility.checks)
+        return utility
 
     async def _evict_failed_pod(self, pins: Pins) -> None:
         """Step 2 of the runbook, and the beginning of step 4: the budget is missing only during the eviction."""
@@ -440,7 +452,7 @@ class ReplaceEtcdReplica:
         self._steps.enter(Phase.CLEANING)
         await self._steps.run(
             Data.clean_data_directory,
-            f"empty {pins.claim}",
+            f"move the old data aside on {pins.claim}" if pins.keeps_old_data else f"empty {pins.claim}",
             utility_uid=utility.uid,
             member_inode=utility.member_inode,
         )
@@ -485,6 +497,8 @@ class ReplaceEtcdReplica:
             new_member_id=new_id,
         )
         self._report.members = seen.members
+        if pins.keeps_old_data:
+            await steps.run(OldData.delete_old_data, f"delete the old data on {pins.claim}")
         await steps.run(Record.delete_replacement_record, f"delete the record of {pins.user_cluster}")
 
     @workflow.query(name="progress")
@@ -554,20 +568,23 @@ class ReplaceEtcdReplica:
 
 def _only_as_asked(approved: Pins | None, now: Pins, *, moved: bool) -> bool:
     """Whether all that differs from what was approved is what people were asked for since, or a deleted node."""
-    if approved is not None and approval_holds(approved, now):
+    if approved is None:
+        return False
+    if approval_holds(approved, now):
         return True
+    now = now.as_approved_in(approved)
     return _only_the_node_is_back(approved, now) or (moved and _only_the_pod_has_moved(approved, now))
 
 
-def _only_the_pod_has_moved(approved: Pins | None, now: Pins) -> bool:
+def _only_the_pod_has_moved(approved: Pins, now: Pins) -> bool:
     place = {name: getattr(now, name) for name in PLACE}
-    same = approved is not None and approved.model_copy(update=place) == now
+    same = approved.model_copy(update=place) == now
     return same and workflow.patched("a-pod-that-moved-is-no-change")
 
 
-def _only_the_node_is_back(approved: Pins | None, now: Pins) -> bool:
+def _only_the_node_is_back(approved: Pins, now: Pins) -> bool:
     """Whether all that differs from what was approved is what the run has asked for since."""
-    if approved is None or approved.node_ready or not now.node_ready:
+    if approved.node_ready or not now.node_ready:
         return False
     back = {"node_ready": now.node_ready, "node_lease": now.node_lease}
     if approved.model_copy(update=back) != now:

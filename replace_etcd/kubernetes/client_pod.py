@@ -9,12 +9,12 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.pod_template import is_ready
 from replace_etcd.kubernetes.utility_pod import (
     CLIENT_VOLUME,
-    SLEEP_UNTIL_TERM,
     access_in_utility_pod,
     certificate_mounts,
     certificate_sources,
+    common_container_fields,
+    common_pod_fields,
     credentials_of_client,
-    security_context,
 )
 from replace_etcd.models.plan import EtcdctlAccess, Pins
 from replace_etcd.settings import Settings
@@ -44,9 +44,7 @@ def client_pod(pins: Pins, settings: Settings, record: Object) -> Object:
     }
     container = {
         "name": CONTAINER,
-        "image": pins.utility_image or settings.utility_image,
-        "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
-        **security_context(pins, "container"),
+        **common_container_fields(pins, settings),
         "env": credentials_of_client(pins),
         "volumeMounts": certificate_mounts(pins, settings),
     }
@@ -62,10 +60,7 @@ def client_pod(pins: Pins, settings: Settings, record: Object) -> Object:
             "containers": [container],
             "volumes": certificate_sources(pins),
             "tolerations": pins.tolerations,
-            "imagePullSecrets": pins.pull_secrets,
-            "terminationGracePeriodSeconds": 1,
-            "automountServiceAccountToken": False,
-            **security_context(pins, "pod"),
+            **common_pod_fields(pins),
         },
     }
 

@@ -20,6 +20,12 @@ def data_path(pod: Object, container_name: str, claim: str) -> str:
     return _path_on_claim(pod, container_name, claim, "data-dir")
 
 
+def data_directory_in_container(pod: Object, container_name: str) -> str:
+    """Return the data directory as the etcd container sees it; `NotFound` if the pod does not say."""
+    container = pod["spec"]["containers"][container_index(pod["spec"], container_name)]
+    return _absolute(pod, container, data_directory(container), "--data-dir")
+
+
 def log_path(pod: Object, container_name: str, claim: str) -> str:
     """Return the directory of `--wal-dir` in the same way; empty if it is in the data directory.
 

@@ -75,31 +75,51 @@ def utility_pod(
             else {},
             "affinity": _node_affinity(pins.utility_node or pins.node),
             "tolerations": _tolerations(pins),
-            "imagePullSecrets": pins.pull_secrets,
-            "terminationGracePeriodSeconds": 1,
-            "automountServiceAccountToken": False,
-            **security_context(pins, "pod"),
+            **common_pod_fields(pins),
         },
     }
 
 
-def security_context(pins: Pins, of: str) -> Object:
-    """Return the field with etcd's own context, so that this Pod may read and delete what etcd wrote."""
-    context = pins.security_contexts.get(of)
-    return {"securityContext": context} if context else {}
+def common_pod_fields(pins: Pins) -> Object:
+    """Return what the spec of every Pod of ours has, so that it is admitted wherever etcd's pods are."""
+    context = pins.security_contexts.get("pod")
+    return {
+        **pins.pod_fields,
+        "imagePullSecrets": pins.pull_secrets,
+        "terminationGracePeriodSeconds": 1,
+        "automountServiceAccountToken": False,
+        **({"securityContext": context} if context else {}),
+    }
+
+
+def common_container_fields(pins: Pins, settings: Settings) -> Object:
+    """Return the same for its container, which runs as etcd's user, so that it may read and delete what etcd wrote."""
+    context = pins.security_contexts.get("container", {})
+    if pins.image_user and "runAsUser" not in pins.security_contexts.get("pod", {}) | context:
+        context = context | {"runAsUser": pins.image_user}
+    return {
+        "image": pins.utility_image or settings.utility_image,
+        "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
+        **({"securityContext": context} if context else {}),
+        **({"resources": pins.resources} if pins.resources else {}),
+    }
 
 
 def why_not_ready(pod: Object | None) -> str:
     """Return what keeps the Pod's container from starting, in Kubernetes' own words, and what helps against it."""
-    statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
+    status = (pod or {}).get("status") or {}
+    statuses = status.get("containerStatuses") or []
     waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
-    if not waiting:
-        return ""
+    if not waiting:  # the scheduler or the kubelet may have refused the Pod
+        scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
+        refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
+        return ": ".join(refusal[key] for key in ("reason", "message") if refusal.get(key))
     said = ": ".join(waiting[key] for key in ("reason", "message") if waiting.get(key))
     if said == "ContainerCreating":
         volumes = (pod or {})["spec"].get("volumes") or []
         secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
-        return f"{said}: it needs its volumes, among them Secret {', '.join(secrets)}"
+        among = f", among them Secret {', '.join(secrets)}" if secrets else ""
+        return f"{said}: it needs its volumes{among}"
     return f"{said}; {where_to_copy(statuses[0]['image'])}" if "Pull" in waiting.get("reason", "") else said
 
 
@@ -132,9 +152,7 @@ def _container(pins: Pins, settings: Settings, run: str, credentials: Sequence[O
     uid = {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
     return {
         "name": CONTAINER,
-        "image": pins.utility_image or settings.utility_image,
-        "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
-        **security_context(pins, "container"),
+        **common_container_fields(pins, settings),
         "env": [uid, {"name": "RUN_TOKEN", "value": run}, *credentials],
         "volumeMounts": [
             {"name": "data", "mountPath": DATA},

@@ -6,7 +6,7 @@ from replace_etcd.models import Message, Successor
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, Member, Pins, Plan
+from replace_etcd.models.plan import Backup, Check, IfSet, Member, Pins, Plan
 from replace_etcd.models.result import Outcome, Snapshot
 
 LONG_AGO = datetime.fromtimestamp(0, UTC)
@@ -168,10 +168,11 @@ class BudgetDeleted(Done):
 
 
 class UtilityPodReady(Done):
-    """The result of creating the utility Pod: its uid, and the inode of `member/` that it saw."""
+    """The result of creating the utility Pod: its uid, the inode of `member/`, and the checks of the volume."""
 
     uid: str
     member_inode: str = ""
+    checks: IfSet[list[Check]] = []
 
 
 class MembersSeen(Done):

@@ -138,7 +138,10 @@ class Pins(Message):
     nothing that may administer etcd: then a client Pod does, which reaches the member of each pod at `client_endpoint`.
     `tolerations` and `pull_secrets` are the failed pod's, which the utility Pod also needs; `node_hostname` is empty
     if the node has no such label. `utility_image` is empty for the image of the settings; `security_contexts` are
-    those of the etcd pods, `pod` and `container`, where the utility Pod runs as they do.
+    those of the etcd pods, `pod` and `container`, and `pod_fields` are other fields of their template. `image_user` is
+    the user that etcd runs as, for a template that forbids root and names no user. `resources` are those with which
+    our Pods are admitted. `database_bytes` is the size of the survivors' largest database. A plan has these four
+    in `for_steps`.
     `node_uid` is empty if the node was deleted from Kubernetes.
     `node_lease` is when a node that is not Ready last renewed its Lease. `volume_to_leave` is the PersistentVolume that
     only this node can use, if the replica is to start elsewhere on a new one; `utility_node` has the utility Pod then.
@@ -191,6 +194,10 @@ class Pins(Message):
     pull_secrets: list[dict[str, Any]] = []
     utility_image: IfSet[str] = ""
     security_contexts: IfSet[dict[str, dict[str, Any]]] = {}
+    pod_fields: IfSet[dict[str, Any]] = {}
+    image_user: IfSet[int] = 0
+    resources: IfSet[dict[str, dict[str, str]]] = {}
+    database_bytes: IfSet[int] = 0
     node_ready: bool = True
     node_lease: str = ""
     volume_can_move: bool = False
@@ -219,8 +226,13 @@ class Pins(Message):
         changing = ("pod_uid", "node_uid", "node_hostname", "node_lease")
         return self.model_copy(update=dict.fromkeys(changing, ""))
 
+    def as_approved_in(self, approved: Self) -> Self:
+        """The same for a comparison with an approved plan: keeping the old data needs no new approval."""
+        return self.model_copy(update={"keeps_old_data": self.keeps_old_data and approved.keeps_old_data})
+
     def allows(self, now: Self) -> bool:
         """Whether a later plan differs at most by its node, which was not Ready and is deleted by then."""
+        now = now.as_approved_in(self)
         return self == now or (now.node_is_deleted and self.without_node == now.without_node)
 
 
@@ -259,6 +271,8 @@ class Plan(Message):
     actions: list[str]
     drained: list[DrainedPod] = []
     pins: Pins | None = None
+    for_steps: IfSet[dict[str, Any]] = {}
+    """Fields of the pins that only describe our Pods, or are measured. An approval binds `pins`, and not these."""
     members: list[Member] = []
     resume: Resume | None = None
     silent_seconds: float = 0.0
@@ -269,6 +283,15 @@ class Plan(Message):
     def refusals(self) -> list[Check]:
         """The checks that refuse."""
         return [check for check in self.checks if check.verdict is Verdict.REFUSE]
+
+    def pins_for_steps(self, pins: Pins) -> Pins:
+        """Return the pins that the orders carry."""
+        return pins.model_copy(update=self.for_steps)
+
+    def with_checks(self, checks: list[Check]) -> Self:
+        """Return the plan with checks that a later step has made, in place of those with the same names."""
+        names = {check.name for check in checks}
+        return self.model_copy(update={"checks": [*(c for c in self.checks if c.name not in names), *checks]})
 
     @property
     def is_needless(self) -> bool:

@@ -6,11 +6,14 @@ is known without it: the members' status, their list and the alarms (seen on 3.5
 Whoever may start a replacement may not have any Secret mounted: the request chooses among those of the settings.
 """
 
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.known_shapes import recognise
 from replace_etcd.models.plan import Survivor
 from replace_etcd.preflight.state import PreflightState
 
 POD = "{pod}"
+PROBE_SECONDS = 3.0
 SETTING = "REPLACE_ETCD_CLIENT_SECRET"
 ASK_FOR_SECRET = (
     f"set {SETTING} to the Secret with root's certificate and key (tls.crt and tls.key), or to NAME/KEY for root's"
@@ -78,8 +81,35 @@ def _name_and_key(state: PreflightState, entry: str) -> tuple[str, str]:
     return name, key
 
 
+async def choose_client_endpoint(state: PreflightState) -> None:
+    """If the members advertise several client URLs, choose the first at which one survivor reaches another."""
+    patterns = _patterns(state.survivors)
+    if not state.client_secret or len(patterns) < 2:
+        return
+    asking, asked = state.survivors[0], state.survivors[-1]
+    failures = []
+    for pattern in patterns:
+        url = pattern.replace(POD, asked.pod)
+        try:
+            await Survivors(state.tools).status(state, asking.pod, endpoint=url, seconds=PROBE_SECONDS)
+        except CommandFailed as error:
+            failures.append(f"{url}: {error}")
+        else:
+            state.client_endpoint = pattern
+            return
+    evidence = f"{asking.pod} reaches no client URL of {asked.pod}: {'; '.join(failures)}"
+    state.findings.warn("client URLs", f"{evidence}; the client Pod tries the first one before the removal")
+
+
 def endpoint_of_each(survivors: list[Survivor]) -> str:
     """Return the URL at which other pods reach a member, with `{pod}` for its pod; empty if there is none."""
-    patterns = {url.replace(each.pod, POD) for each in survivors for url in each.client_urls[:1]}
-    pattern = patterns.pop() if len(patterns) == 1 else ""
-    return pattern if POD in pattern else ""
+    return next(iter(_patterns(survivors)), "")
+
+
+def _patterns(survivors: list[Survivor]) -> list[str]:
+    """Return the client URLs that every survivor advertises with the name of its own pod."""
+    of_each = [
+        [url.replace(each.pod, POD) for url in each.client_urls] for each in survivors if each.client_urls
+    ]
+    first = of_each[0] if of_each else []
+    return [pattern for pattern in first if POD in pattern and all(pattern in other for other in of_each)]

@@ -2,11 +2,13 @@
 
 import time
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from replace_etcd.kubernetes.flag_in_config_map import needs_copy
 from replace_etcd.kubernetes.pod_template import template_digest
 from replace_etcd.kubernetes.scheduling import HOSTNAME
 from replace_etcd.kubernetes.stateful_set import ON_DELETE
+from replace_etcd.kubernetes.wipe import old_data_on_volume
 from replace_etcd.models.plan import Check, Pins, Plan, Verdict
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
 from replace_etcd.preflight.certificates import needed_for
@@ -84,6 +86,7 @@ def pins_of(state: PreflightState) -> Pins:
         tolerations=state.pods[state.replica]["spec"].get("tolerations") or [],
         pull_secrets=state.pods[state.replica]["spec"].get("imagePullSecrets") or [],
         **utility_image_pins(state),
+        database_bytes=max(state.statuses[survivor.pod].db_size for survivor in state.survivors),
         node_ready=state.node_ready,
         volume_can_move=state.volume_can_move,
         volume_to_leave=state.volume_to_leave,
@@ -107,12 +110,15 @@ def pins_of(state: PreflightState) -> Pins:
 def plan_of(state: PreflightState, pins: Pins | None) -> Plan:
     """Return the plan; without pins the replacement is refused."""
     silent_since = state.asked_in_vain_at
+    for_steps = _for_steps(pins) if pins else {}
+    unset = {name: Pins.model_fields[name].default for name in for_steps}
     return Plan(
         diagnosis=state.diagnosis,
         checks=state.findings.checks,
         actions=_actions(state.request, pins) if pins else [],
         drained=state.drained,
-        pins=pins,
+        pins=pins.model_copy(update=unset) if pins else None,
+        for_steps=for_steps,
         members=state.members,
         resume=state.resume,
         silent_seconds=time.monotonic() - silent_since if silent_since else 0.0,
@@ -120,11 +126,21 @@ def plan_of(state: PreflightState, pins: Pins | None) -> Plan:
     )
 
 
+def _for_steps(pins: Pins) -> dict[str, Any]:
+    """Return what is no change of the cluster if it differs after an approval, or after an upgrade of the worker."""
+    names = {"pod_fields", "image_user", "resources", "database_bytes"}
+    # With another image than the vendor's, 0.2.0 has pinned the security contexts, and its approvals include them.
+    return pins.model_dump(include=names if pins.utility_image else {*names, "security_contexts"})
+
+
 def _actions(request: ReplacementRequest, pins: Pins) -> list[str]:
     """Return what will be done to which object, in the order of the steps."""
     if pins.volume_to_leave:
         return _actions_with_new_volume(pins)
-    directories = [path for path in (pins.data_path, pins.log_path) if path]
+    directories = " and ".join(path for path in (pins.data_path, pins.log_path) if path)
+    emptying = f"empty etcd's directory ({directories}) on {pins.claim}"
+    if pins.keeps_old_data:
+        emptying = f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(pins)}"
     actions = [
         *([] if pins.is_reconciled else _editing(pins)),
         f"cordon node {pins.node}",
@@ -132,11 +148,21 @@ def _actions(request: ReplacementRequest, pins: Pins) -> list[str]:
         *_evicting(request, pins),
         f"drain the rest of {pins.node}" if pins.drain_mode == DrainMode.NODE else "",
         f"remove member {pins.member_id} ({pins.member_name}); from here on nothing can be rolled back",
-        f"empty etcd's directory ({' and '.join(directories)}) on {pins.claim}, then delete the utility Pod",
+        f"{emptying}, then delete the utility Pod",
         *_joining(pins),
         *(["verify the result"] if pins.is_reconciled else _restoring(pins)),
+        _deleting_old_data(pins) if pins.keeps_old_data else "",
     ]
     return [action for action in actions if action]
+
+
+def _deleting_old_data(pins: Pins) -> str:
+    deleting = f"delete {old_data_on_volume(pins)}, once the new member has a vote and is verified"
+    if pins.claim_is_exclusive:
+        return (
+            f"{deleting}; the claim is ReadWriteOncePod, so the data stays there if etcd's image has no shell"
+        )
+    return deleting
 
 
 def _editing(pins: Pins) -> list[str]:

@@ -7,14 +7,16 @@ files (docs/contract.md, Fencing, 7).
 
 from replace_etcd.cluster import CommandResult, Sink
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
-from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.etcd.etcdctl import etcdctl, parse_status
 from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.utility_pod import CONTAINER, SCRATCH, access_in_utility_pod, utility_pod_name
 from replace_etcd.models.orders import SnapshotOrder
+from replace_etcd.models.plan import Survivor
 from replace_etcd.snapshot.file import SnapshotStatus, free_bytes, parse_snapshot_status
 from replace_etcd.toolbox import Toolbox
 
 PREPARE_SECONDS = 30
+PROBE_SECONDS = 3
 SAVE_SECONDS = 600
 STATUS_SECONDS = 180
 STREAM_SECONDS = 900
@@ -73,6 +75,30 @@ class SnapshotInPod:
             return free_bytes(output)
         except ValueError as error:
             raise CommandFailed("df -Pk", answer.exit_code, str(error)) from error
+
+    async def reachable_url(self, survivor: Survivor) -> str:
+        """Return the first client URL at which the Pod reaches this member: `snapshot save` would wait for a dead one.
+
+        `CommandFailed` if there is none.
+        """
+        if len(survivor.client_urls) == 1:
+            return survivor.client_urls[0]
+        access = access_in_utility_pod(self._order.pins, self._tools.settings)
+        failures = []
+        for url in survivor.client_urls:
+            command = etcdctl(
+                ["endpoint", "status", "-w", "json"], access, endpoint=url, seconds=PROBE_SECONDS
+            )
+            answer = await self._execute(command, PROBE_SECONDS)
+            if answer.exit_code != 0:
+                failures.append(f"{url}: {' '.join(answer.stderr.strip().splitlines()[-2:])}")
+            elif (member := parse_status(answer.stdout).member_id) != survivor.member_id:
+                failures.append(f"{url}: member {member} answers")
+            else:
+                return url
+        raise CommandFailed(
+            f"etcdctl endpoint status at each client URL of {survivor.pod}", 1, "; ".join(failures)
+        )
 
     async def save(self, endpoint: str) -> None:
         """Have a survivor send its database."""

@@ -379,7 +379,7 @@ async def test_a_second_member_that_dies_after_the_removal_is_waited_for(tmp_pat
     """Two members are left, and one of them stalls: no quorum, no way back; it goes on where the member does."""
     wipe = Held()
     async with attack(tmp_path) as scene:
-        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*flock"), wipe))
+        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
         await scene.destroy()
         handle = await scene.start()
         await arrived(wipe)

@@ -85,7 +85,7 @@ async def test_a_wipe_that_comes_when_the_new_member_runs_wipes_nothing(tmp_path
     """Every health check would pass after such a wipe, until the member's next restart: so it is restarted."""
     wipe = Late()
     async with attack(tmp_path) as scene:
-        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*flock"), wipe))
+        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
         await scene.destroy()
         handle = await scene.start()
         result = await scene.result(handle)

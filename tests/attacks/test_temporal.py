@@ -22,7 +22,7 @@ from tests.support.scene import NAMESPACE, replaced
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
-WIPE = f"{UTILITY}/exec.*flock"
+WIPE = f"{UTILITY}/exec.*command=wipe&"
 
 
 @pytest.mark.needs("time")

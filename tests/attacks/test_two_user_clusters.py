@@ -24,7 +24,7 @@ async def test_of_two_replacements_on_one_node_the_second_waits_and_both_end_wel
     async with attack(tmp_path) as scene:
         other = Other(scene)
         await other.set_up()
-        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*flock"), wipe))
+        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
         await scene.destroy()
         await other.destroy(FAILED)
         first = await scene.start(drain="replica")

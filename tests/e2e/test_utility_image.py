@@ -5,7 +5,7 @@ import pytest
 from lab.fixture import facts_of
 from lab.options import LabOptions
 from replace_etcd.cluster import POD
-from replace_etcd.kubernetes.trial_pod import trial_pod
+from replace_etcd.kubernetes import trial_pod
 from replace_etcd.preflight import utility_image
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.preflight_in_lab import looking
@@ -44,12 +44,12 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
         assert "a start tries it" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
 
         pins = (await look.plan({"utility_image": NOT_PULLED}, dry_run=True)).pins
-        left_by_a_killed_worker = trial_pod(pins, Settings())
+        left_by_a_killed_worker = trial_pod.trial_pod(pins, Settings())
         await look.cluster.create(POD, left_by_a_killed_worker, NAMESPACE)
         assert (await tried(PUBLIC_UTILITY_IMAGE)).verdict == "ok"
         assert await pods() == before
 
-        monkeypatch.setattr(utility_image, "TRIAL_SECONDS", 0)
+        monkeypatch.setattr(trial_pod, "START_SECONDS", 0)
         slow = await tried(PUBLIC_UTILITY_IMAGE)
         assert (slow.verdict, await pods()) == ("warn", before)
 

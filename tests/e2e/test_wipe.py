@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.data_directory import WIPE, DataDirectoryActivities
+from activities.data_directory import DataDirectoryActivities
 from activities.utility_pod import UtilityPodActivities
 from lab.options import LabOptions
 from lab.runner import running_lab
@@ -18,6 +18,7 @@ from replace_etcd.cluster import AdminCluster, CommandResult
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.admin_cluster import connect
 from replace_etcd.kubernetes.utility_pod import CONTAINER
+from replace_etcd.kubernetes.wipe import WIPE
 from replace_etcd.models.orders import Order, UtilityPodOrder
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox

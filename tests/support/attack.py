@@ -21,7 +21,6 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.service import RPCError
 from temporalio.testing import ActivityEnvironment
 
-from activities.data_directory import WIPE
 from lab.binaries import etcd_assets
 from lab.client import LabClient
 from lab.kubeconfig import read_kubeconfig
@@ -35,6 +34,7 @@ from replace_etcd.kubernetes.admin_cluster import connect
 from replace_etcd.kubernetes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.pod_template import is_ready
 from replace_etcd.kubernetes.utility_pod import CONTAINER, utility_pod
+from replace_etcd.kubernetes.wipe import WIPE
 from replace_etcd.models.orders import Done, Order, UtilityPodOrder
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Progress, ReplacementResult

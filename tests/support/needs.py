@@ -76,6 +76,10 @@ def _iptables() -> bool:
     return True
 
 
+def _succeeds(script: str) -> bool:
+    return subprocess.run(["sh", "-c", script], capture_output=True, check=False).returncode == 0
+
+
 def _docker_compose() -> bool:
     docker = shutil.which("docker")
     if docker is None:
@@ -96,6 +100,15 @@ NEEDS = {
     "etcd-3.6": Need(_etcd("3.6"), "no etcd 3.6: set ETCD_ASSETS"),
     "namespaces": Need(_namespaces, "no namespaces permitted: run as root, or allow user namespaces"),
     "iptables": Need(_iptables, "no iptables for the NetworkPolicies: apt install iptables"),
+    "mounts": Need(
+        lambda: _succeeds("unshare --mount setpriv --reuid=1001 true"),
+        "no mount namespace with other users: not root",
+    ),
+    "ext4": Need(
+        lambda: _succeeds("command -v mkfs.ext4 && command -v chattr && losetup --find"),
+        "no loop device, or no mkfs.ext4: apt install e2fsprogs",
+    ),
+    "busybox": Need(lambda: shutil.which("busybox") is not None, "no BusyBox: apt install busybox"),
     "curl": Need(lambda: shutil.which("curl") is not None, "no curl"),
     "promtool": Need(lambda: shutil.which("promtool") is not None, "no promtool: apt install prometheus"),
     "git": Need(lambda: shutil.which("git") is not None, "no git"),

@@ -14,15 +14,15 @@ from temporalio.exceptions import ApplicationError, TimeoutError
 from temporalio.testing import ActivityEnvironment
 
 from activities import utility_pod as steps
-from activities.utility_pod import LOOK
 from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.pod_fields import security_contexts
 from replace_etcd.kubernetes.utility_pod import SLEEP_UNTIL_TERM, utility_pod, why_not_ready
 from replace_etcd.models.orders import Fence, Order
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.utility_image import check_utility_image, security_contexts, utility_image_pins
+from replace_etcd.preflight.utility_image import look_for_image, utility_image_pins
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.ready_pods import Cluster
 from tests.support.script import PINS
@@ -33,27 +33,6 @@ from workflows.engine.errors import reason_of
 REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
 
 DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect": "NoSchedule"}
-
-
-def look(data: Path, volume: Path) -> tuple[int, str]:
-    """What the command says that is run in the utility Pod."""
-    words = ["/bin/sh", "-c", LOOK, "sh", str(data), str(volume)]
-    answer = subprocess.run(words, capture_output=True, text=True, check=False)
-    return answer.returncode, answer.stdout.strip()
-
-
-def test_a_data_directory_that_was_told_wrong_is_noticed_before_anything_is_wiped(tmp_path: Path) -> None:
-    (tmp_path / "deep/etcd/member/wal").mkdir(parents=True)
-    code, said = look(tmp_path / "deep", tmp_path)
-    assert (code, said) == (4, str(tmp_path / "deep/etcd/member/wal"))
-    inode = (tmp_path / "deep/etcd/member").stat().st_ino
-    assert look(tmp_path / "deep/etcd", tmp_path) == (0, str(inode))
-
-
-@pytest.mark.parametrize("left", ["", ".replaced-x/member/wal"])
-def test_an_empty_volume_is_no_obstacle(tmp_path: Path, left: str) -> None:
-    (tmp_path / left).mkdir(parents=True, exist_ok=True)
-    assert look(tmp_path, tmp_path) == (0, "")
 
 
 def test_it_ends_when_it_is_told_to_instead_of_waiting_for_its_sleep() -> None:
@@ -124,19 +103,19 @@ def test_the_image_of_the_settings_comes_before_the_public_one(
 ) -> None:
     state = PreflightState(ScriptedEtcd().tools(**settings), REQUEST, Findings(), container="etcd")
     state.stateful_set = stateful_set(name)
-    assert utility_image_pins(state).get("utility_image") == image
-    if image is None:  # as it is: the vendor's image needs no user of etcd's
-        assert utility_image_pins(state) == {}
+    assert utility_image_pins(state)["utility_image"] == (image or "")
+    if image is None:  # the vendor's two images have the same user
+        assert utility_image_pins(state)["security_contexts"] == {}
 
 
-async def test_a_cluster_that_cannot_pull_the_image_is_told_what_to_copy() -> None:
+def test_a_cluster_that_cannot_pull_the_image_is_told_what_to_copy() -> None:
     state = PreflightState(ScriptedEtcd().tools(), REQUEST.model_copy(update={"dry_run": True}), Findings())
     public = PINS.model_copy(update={"utility_image": PUBLIC_UTILITY_IMAGE})
     state.node = {"metadata": {"name": "node-2"}, "status": {"images": []}}
-    await check_utility_image(state, public)
+    look_for_image(state, public)
     state.node["status"]["images"] = [{"names": [PUBLIC_UTILITY_IMAGE]}]
-    await check_utility_image(state, public)
-    await check_utility_image(state, PINS)
+    look_for_image(state, public)
+    look_for_image(state, PINS)
     warning, there = state.findings.checks
     assert (warning.verdict, there.verdict) == (Verdict.WARN, Verdict.OK)
     assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.way_out

@@ -13,4 +13,4 @@ def is_deleted(pins: Pins) -> bool:
 
 def approval_holds(approved: Pins, now: Pins) -> bool:
     """Whether an approval holds for a later plan: for the same one, or where only the lost node was deleted."""
-    return approved == now or (approved.allows(now) and is_deleted(now))
+    return approved == now.as_approved_in(approved) or (approved.allows(now) and is_deleted(now))

@@ -183,7 +183,7 @@ def _leave_to_image(steps: Completion, furthest: Phase) -> list[Step]:
 def _restore(steps: Completion) -> list[Step]:
     strategy = [] if steps.pins.is_reconciled else [steps.restore_strategy()]
     restored = [*steps.restore_flag(), *steps.budget(), *strategy, *steps.restore_service()]
-    return [*restored, *steps.end(replaced=True)]
+    return [*restored, *steps.delete_old_data(), *steps.end(replaced=True)]
 
 
 def _without_pins(record: Record, settings: Settings) -> list[Step]:

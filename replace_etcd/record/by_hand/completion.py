@@ -9,7 +9,17 @@ from replace_etcd.kubernetes.headless_service import ALL_PODS, widen_by_kubectl
 from replace_etcd.kubernetes.patches import replaced, tested
 from replace_etcd.kubernetes.stateful_set import ON_DELETE
 from replace_etcd.kubernetes.storage import KEPT_FOR, RETAIN
-from replace_etcd.kubernetes.utility_pod import CONTAINER, data_directory, log_directory, utility_pod
+from replace_etcd.kubernetes.trial_pod import trial_pod, trial_pod_name
+from replace_etcd.kubernetes.utility_pod import CONTAINER, data_directory, utility_pod
+from replace_etcd.kubernetes.wipe import (
+    DELETE_OLD_DATA,
+    NOT_FOUND,
+    WIPE,
+    Mode,
+    old_data_directory,
+    old_data_on_volume,
+    wipe_command,
+)
 from replace_etcd.record.by_hand.names import as_printed, pods
 from replace_etcd.record.by_hand.shell import (
     Step,
@@ -20,13 +30,6 @@ from replace_etcd.record.by_hand.shell import (
 )
 from replace_etcd.record.by_hand.steps import Steps
 
-# It checks what activities/data_directory.py checks: the directory is no link, and no etcd runs on it.
-WIPE = (
-    '[ ! -e "$1" ] && exit 0; cd "$1" && [ "$(pwd -P)" = "$1" ] || exit 1; '
-    "if [ -f member/snap/db ] && command -v flock >/dev/null; then flock -n member/snap/db true || exit 1; fi; "
-    "find . -mindepth 1 -maxdepth 1 ! -name lost+found -exec rm -rf {} + && "
-    '[ -z "$(find . -mindepth 1 -maxdepth 1 ! -name lost+found)" ]'
-)
 UNLESS_LISTED = "Does nothing if the new member is listed already."
 
 
@@ -152,20 +155,51 @@ class Completion(Steps):
         )
 
     def _wipe(self) -> Step:
-        pins, path = self.pins, data_directory(self.pins)
-        unscheduled = f"""node=$(field pod {self.replica} '{{.spec.nodeName}}') && [ -z "$node" ]"""
-        commands = [["sh", "-c", WIPE, "sh", path]]
-        if log := log_directory(pins):
-            commands.append(["find", log, "-maxdepth", "1", "-name", "*.wal", "-exec", "rm", "-f", "{}", "+"])
-        in_pod = f"{self.kubectl} exec {self.utility} -c {CONTAINER} --"
-        wipe = " &&\n  ".join(f"{in_pod} {command_line(command)}" for command in commands)
-        why = f"the data directory on {pins.claim} was not emptied: {pins.replica} may be using it"
+        """Run the activity's script. The inode is read before the member list, so that it cannot be a new member's."""
+        pins = self.pins
+        words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', WIPE: '"$wipe"'}
+
+        def in_pod(mode: Mode, inode: str) -> str:
+            run = self.record.first_run_id
+            command = wipe_command(pins, mode, uid="UID", run=run, token="TOKEN", inode=inode)  # noqa: S106
+            line = " ".join(words.get(word) or quote(word) for word in command)
+            return f"{self.kubectl} exec {self.utility} -c {CONTAINER} -- {line}"
+
+        chain = [
+            f"uid=$(field pod {self.utility} '{{.metadata.uid}}')",
+            f"inode=$({in_pod(Mode.TRY, '')})",
+            "absent",
+            f"""node=$(field pod {self.replica} '{{.spec.nodeName}}') && [ -z "$node" ]""",
+            in_pod(Mode.WIPE, "INODE"),
+        ]
+        why = f"the data directory on {pins.claim} was not emptied: see above, or {pins.replica} may be using it"
+        kept = f" The old data is moved to {old_data_on_volume(pins)}." if pins.keeps_old_data else ""
         return Step(
-            f"Empty the data directory, {path} in the utility Pod.",
-            [f"{unscheduled} &&\n  {wipe} ||\n  stop {quote(why)}"],
-            explanation=UNLESS_LISTED,
+            f"Empty the data directory, {data_directory(pins)} in the utility Pod.",
+            [f"wipe={quote(WIPE)}", " &&\n  ".join(chain) + f" ||\n  stop {quote(why)}"],
+            explanation=f"{UNLESS_LISTED} The script refuses if an etcd runs on the directory.{kept}",
             only_if="absent",
         )
+
+    def delete_old_data(self) -> list[Step]:
+        """The kept data is deleted through a second Pod on the volume; a failure stops nothing."""
+        pins = self.pins
+        if not pins.keeps_old_data or pins.volume_to_leave:
+            return []
+        stays = f"echo {quote(f'The old data stays in {old_data_on_volume(pins)}, and is no longer needed.')}"
+        if pins.claim_is_exclusive:
+            return [Step("No second Pod can mount the volume to delete the old data.", [stays])]
+        pod = quote(trial_pod_name(self.settings))
+        delete_pod = f"{self.kubectl} delete pod {pod} --ignore-not-found"
+        script = command_line(["/bin/sh", "-c", DELETE_OLD_DATA, "sh", old_data_directory(pins)])
+        commands = [
+            delete_pod,
+            f"{{ {fed(f'{self.kubectl} create', trial_pod(pins, self.settings))}\n}} &&",
+            f"  {self.kubectl} wait --for=condition=Ready pod/{pod} --timeout=180s &&",
+            f"  {self.kubectl} exec {pod} -- {script} ||\n  [ $? = {NOT_FOUND} ] || {stays}",
+            delete_pod,
+        ]
+        return [Step(f"Delete the old data, {old_data_on_volume(pins)}.", commands, only_if="healthy")]
 
     def add(self) -> Step:
         """The runbook omits this step."""

@@ -28,6 +28,8 @@ from lab.history import restart_count
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from replace_etcd.etcd.at_once import END, in_one_command
+from replace_etcd.kubernetes.volume_contents import CONTENTS
+from replace_etcd.kubernetes.wipe import DELETE_OLD_DATA
 from tests.support.faults import etcdctl
 from tests.support.faults.etcdctl import Answer, UnknownCommand
 from tests.support.faults.judge import Listed
@@ -40,6 +42,8 @@ SETTLE, ELECTION = 0.5, 0.05
 TEND, TENDED_AT_ONCE = 0.1, 100
 LONGEST_BACK_OFF = 8.0
 SCRATCH = "/snapshot"
+ON_THE_VOLUME = (CONTENTS, DELETE_OLD_DATA)
+"""The scripts that also run in the failed replica's own container."""
 RAW = "surrogateescape"
 SAVE = """#!/bin/sh
 for file; do :; done
@@ -454,6 +458,8 @@ class Nodes(Generic[C]):
         if running.name in REPLICAS and command[:3] == in_one_command([])[:3]:
             return await self._ask_each(cluster, running, command[4:])
         if running.name.startswith(UTILITY) and command[0] in ("/bin/sh", "sh"):
+            return await self._shell(cluster, running, command)
+        if running.name == FAILED and command[:2] == ["/bin/sh", "-c"] and command[2] in ON_THE_VOLUME:
             return await self._shell(cluster, running, command)
         raise UnknownCommand(f"{' '.join(command)} in {running.name}")
 

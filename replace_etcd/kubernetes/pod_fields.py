@@ -1,0 +1,72 @@
+"""What our Pods take from etcd's pod template, so that they are admitted and scheduled wherever etcd's pods are. Pure.
+
+Labels are not taken: Services, PodDisruptionBudgets and the StatefulSet would select the Pod.
+"""
+
+import re
+
+from replace_etcd.cluster import Object
+
+ROOT = 0
+OF_POD = ("serviceAccountName", "priorityClassName", "runtimeClassName", "hostUsers")
+SMALL = {"cpu": "200m", "memory": "256Mi"}
+"""Enough for a shell and for `etcdctl`, which writes a snapshot to a file as it arrives."""
+_MINIMUM = re.compile(r"minimum (cpu|memory) usage per (?:Container|Pod) is ([\d.]+[A-Za-z]*)")
+_MAXIMUM = re.compile(r"maximum (cpu|memory) usage per (?:Container|Pod) is ([\d.]+[A-Za-z]*)")
+
+
+def pod_fields(template: Object) -> Object:
+    """Return the fields of the template's spec on which admission, scheduling and the pull of an image depend."""
+    return {name: template[name] for name in OF_POD if template.get(name) not in (None, "")}
+
+
+def security_contexts(of_pod: Object, container: Object, *, as_root: bool = True) -> dict[str, Object]:
+    """Return the contexts with which etcd runs; with `as_root`, root is named if they name no user and allow root."""
+    own = container.get("securityContext") or {}
+    both = of_pod | own
+    if as_root and "runAsUser" not in both and not both.get("runAsNonRoot"):
+        own = own | {"runAsUser": ROOT}
+    return {"pod": of_pod, "container": own}
+
+
+def resource_choices(template: Object, container: Object, refusals: str = "") -> list[Object]:
+    """Return the `resources` with which a Pod of ours may be admitted, the most modest first and etcd's own last.
+
+    A request of zero satisfies a ResourceQuota that wants requests, and fits into a full quota and onto a full node.
+    The bounds of a LimitRange are read from the `refusals` of earlier choices: the worker has no right to list them.
+    """
+    of_pod, of_container = template.get("resources") or {}, container.get("resources") or {}
+    own = {
+        part: {
+            name: amount
+            for name, amount in ((of_pod.get(part) or {}) | (of_container.get(part) or {})).items()
+            if name in (*SMALL, "ephemeral-storage")
+        }
+        for part in ("requests", "limits")
+    }
+    minimum, maximum = dict(_MINIMUM.findall(refusals)), dict(_MAXIMUM.findall(refusals))
+    # etcd's limit of ephemeral storage could be too low for the snapshot.
+    limits = {name: amount for name, amount in own["limits"].items() if name in SMALL}
+    stated = [name for name in SMALL if name in own["requests"] or name in limits]
+    least = dict.fromkeys(SMALL, "0") | minimum
+    small = (
+        SMALL | maximum | {name: low for name, low in minimum.items() if _amount(low) > _amount(SMALL[name])}
+    )
+    choices = [
+        {"requests": {name: least[name] for name in stated}, "limits": limits},
+        {"requests": least, "limits": small},
+        {"requests": small, "limits": small},
+        own,
+    ]
+    return [{part: amounts for part, amounts in choice.items() if amounts} for choice in choices]
+
+
+def _amount(quantity: str) -> float:
+    """Return the value of a quantity in the canonical form in which the API server prints it."""
+    number = quantity.rstrip("mkKMGTPEi")
+    unit = quantity[len(number) :]
+    if unit in ("", "m"):
+        return float(number) / (1000 if unit else 1)
+    return float(number) * float(1024 if unit.endswith("i") else 1000) ** (
+        "KMGTPE".index(unit[0].upper()) + 1
+    )

@@ -1,0 +1,170 @@
+"""Preflight: the trial of the utility Pod's image and of the failed member's volume.
+
+A dry run creates no Pod, so it lists the volume only if the failed container runs. A start uses the trial Pod if a
+person is to approve the plan, or if the image is not the vendor's. In every case the utility Pod's step makes the same
+checks while a rollback is possible, so a trial without a result refuses nothing.
+"""
+
+from dataclasses import replace
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import ReplacementError
+from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.kubernetes import trial_pod
+from replace_etcd.kubernetes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.pod_template import NotFound
+from replace_etcd.kubernetes.utility_pod import CONTAINER, DATA, data_directory, log_directory, where_to_copy
+from replace_etcd.kubernetes.volume_contents import VolumeContents, contents_command, size_in_words
+from replace_etcd.kubernetes.wipe import TOOLS, old_data_on_volume
+from replace_etcd.models.plan import Pins
+from replace_etcd.preflight.admission import admit_pods
+from replace_etcd.preflight.node import check_node
+from replace_etcd.preflight.plan import pins_of, run_checks
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.utility_image import NAME as IMAGE
+from replace_etcd.preflight.utility_image import look_for_image
+from replace_etcd.preflight.volume import (
+    ANOTHER_IMAGE,
+    EXEC_SECONDS,
+    FILES,
+    check_files,
+    check_room,
+    read_contents,
+    try_volume,
+)
+from replace_etcd.step import report_progress
+
+FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
+
+
+async def delete_left_over_trial(state: PreflightState) -> None:
+    """Delete the trial Pod of an earlier attempt, which later checks would take for a stranger on the volume."""
+    if not state.request.dry_run:
+        await trial_pod.delete_left_over(state.tools.cluster, state.tools.settings, state.namespace)
+
+
+async def try_image_and_volume(state: PreflightState, pins: Pins) -> None:
+    """Try as much as the request allows."""
+    request = state.request
+    _check_place_of_old_data(state, pins)
+    tries_image = pins.utility_image and not (state.record or pins.is_removed)
+    has_node = pins.node_ready or pins.utility_node
+    if has_node and not request.dry_run and (request.require_approval or tries_image):
+        await _try_in_pod(state, pins)
+    else:
+        look_for_image(state, pins)
+    if request.dry_run and (contents := await _contents_in_failed_container(state)):
+        state.findings.checks.append(check_files(pins, contents))
+        if not pins.log_path:  # the container's paths are not those of the pins, so the log was not measured
+            state.findings.checks.append(check_room(pins, contents))
+    if not pins.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
+        who = "a start" if request.dry_run else "the utility Pod"
+        evidence = f"not listed yet: {who} lists them before the member is removed, and the wipe deletes them"
+        report = (
+            state.findings.warn if request.require_approval and not request.dry_run else state.findings.ok
+        )
+        report(FILES, evidence)
+
+
+def _check_place_of_old_data(state: PreflightState, pins: Pins) -> None:
+    """The entrypoint of an image that adds its own member may take any file for a member's data."""
+    by_entrypoint = pins.joins_by_itself and not state.etcd_container.get("command")
+    if pins.keeps_old_data and by_entrypoint and pins.data_path == "." and not pins.is_removed:
+        evidence = (
+            f"the old data can only be kept inside the data directory ({old_data_on_volume(pins)}), and the image may"
+            " add no new member while that directory has files"
+        )
+        way_out = "repair the error in etcd's log, or move the data off the volume, then start again"
+        state.findings.refuse("place for the old data", evidence, way_out)
+
+
+async def _try_in_pod(state: PreflightState, pins: Pins) -> None:
+    cluster, settings = state.tools.cluster, state.tools.settings
+    image = pins.utility_image or settings.utility_image
+    tried = f"{image} on {pins.utility_node or pins.node}"
+    report_progress(f"trying the image and the wipe in pod {trial_pod.trial_pod_name(settings)}")
+    try:
+        async with trial_pod.started(cluster, trial_pod.trial_pod(pins, settings)) as pod:
+            if failure := trial_pod.failure_of(pod):
+                is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
+                way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
+                state.findings.refuse(IMAGE, f"{tried}: {trial_pod.why_failed(failure)}", way_out)
+            elif missing := await _missing_tools(state, pod):
+                state.findings.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE)
+            else:
+                state.findings.ok(IMAGE, f"{tried} starts, and has the tools")
+                if trial_pod.can_mount_volume(pins):
+                    state.findings.checks += (await try_volume(cluster, pins, pod, trial_pod.RUN)).checks
+    except ReplacementError as error:
+        again = "the utility Pod repeats it before the member is removed"
+        state.findings.warn(
+            IMAGE, f"the trial of {tried} has no result: {error}; {again}", where_to_copy(image)
+        )
+
+
+async def _missing_tools(state: PreflightState, pod: Object) -> list[str]:
+    command = ["/bin/sh", "-c", FIND_TOOLS, "sh", *TOOLS, "etcdctl"]
+    answer = await state.tools.cluster.execute(
+        state.namespace, pod["metadata"]["name"], CONTAINER, command, seconds=EXEC_SECONDS
+    )
+    return answer.stdout.split()
+
+
+async def _contents_in_failed_container(state: PreflightState) -> VolumeContents | None:
+    """Return None if the container does not run, or lacks the tools, as etcd's own images do."""
+    pod = state.as_started(state.replica)
+    if not state.node_ready or not container_runs(pod, state.container):
+        return None
+    try:
+        directory = data_directory_in_container(pod, state.container)
+        command = contents_command(directory, directory)
+        answer = await state.tools.cluster.execute(
+            state.namespace, state.replica, state.container, command, seconds=EXEC_SECONDS
+        )
+        return read_contents(answer, directory)
+    except (ReplacementError, NotFound):  # the caller reports that the files are not listed
+        return None
+
+
+async def name_files_of_full_volume(state: PreflightState) -> None:
+    """Add to the refusal of a full volume which files fill it."""
+    try:
+        contents = await _contents_of_full_volume(state)
+    except ReplacementError as error:
+        state.findings.warn(FILES, f"they could not be listed: {error}")
+        return
+    if contents is None:
+        why = (
+            "a plan creates no Pod; a start lists them"
+            if state.request.dry_run
+            else "no Pod can mount the volume"
+        )
+        state.findings.warn(FILES, f"not listed: {why}")
+    elif others := "; ".join(filter(None, map(str, (contents.deleted, contents.staying)))):
+        evidence = (
+            f"the volume has {size_in_words(contents.free)} of {size_in_words(contents.size)} free: {others}"
+        )
+        state.findings.refuse(FILES, evidence, "move them off the volume, or expand its claim")
+    else:
+        state.findings.ok(FILES, f"only etcd's files are on the volume of {size_in_words(contents.size)}")
+
+
+async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | None:
+    if state.request.dry_run:
+        return await _contents_in_failed_container(state)
+    # The refusal may have ended the checks before they found volume and node; their verdicts are not needed.
+    unreported = replace(state, findings=Findings())
+    if not unreported.node:
+        await run_checks(unreported, check_node)
+    if not (unreported.claim and unreported.node and unreported.node_ready and unreported.survivors):
+        return None
+    pins = await admit_pods(unreported, pins_of(unreported))
+    if not trial_pod.can_mount_volume(pins):
+        return await _contents_in_failed_container(state)
+    cluster = state.tools.cluster
+    async with trial_pod.started(cluster, trial_pod.trial_pod(pins, state.tools.settings)) as pod:
+        trial_pod.must_run(pod)
+        command = contents_command(DATA, data_directory(pins), log_directory(pins))
+        name = pod["metadata"]["name"]
+        answer = await cluster.execute(state.namespace, name, CONTAINER, command, seconds=EXEC_SECONDS)
+    return read_contents(answer, DATA)

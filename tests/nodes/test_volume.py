@@ -1,0 +1,137 @@
+"""The volume and our Pods on real kubelets: what is proved before the removal, and what the plan says of it."""
+
+import pytest
+
+from lab.fixture.names import NAMESPACE
+from lab.real_nodes.models import Reset
+from tests.nodes import causes
+from tests.nodes.situation import LIMITS, Played, Situation, broken_promises, produce
+from tests.nodes.stage import CONTAINER, FAILED, eventually, setting
+
+pytestmark = [pytest.mark.needs("real nodes"), pytest.mark.asyncio(loop_scope="module")]
+
+LARGE = {"requests": {"cpu": "300m", "memory": "256Mi"}, "limits": {"cpu": "1", "memory": "1Gi"}}
+WITH_LIMITS = Reset(patch=[setting(f"{CONTAINER}/resources", LARGE)])
+
+
+async def tiny_volume(stage):
+    """The volume holds the old member's log, and not the two files that a new member preallocates."""
+    await stage.lab.destroy(FAILED, "corrupt-wal")
+    async with stage.without_pod():
+        await stage.on_volume("rm -f member/wal/*.tmp")
+        await stage.shrink_volume(size="110M")
+    await stage.until_waiting("CrashLoopBackOff")
+
+
+async def immutable_file(stage):
+    await stage.lab.destroy(FAILED, "corrupt-wal")
+    async with stage.without_pod():
+        await stage.shrink_volume()
+        await stage.on_volume("touch backup.db; chattr +i backup.db")
+    await stage.until_waiting("CrashLoopBackOff")
+
+
+async def directory_of_root(stage):
+    """Somebody has left a directory that the user of etcd's pods cannot empty."""
+    await causes.restricted_namespace(stage)
+    await stage.on_volume("mkdir -m 1755 dumps; touch dumps/core")
+
+
+async def full_quota(stage):
+    """etcd's three pods use all the requests, and most of the limits, that the quota allows."""
+    hard = "requests.cpu=900m,requests.memory=768Mi,limits.cpu=3500m,limits.memory=3500Mi"
+    await stage.kubectl("create", "quota", "compute", f"--hard={hard}")
+    await stage.damage()
+    await causes.until_plain_pods_are_refused(stage, "must specify")
+
+
+async def limit_range(stage):
+    limits = {
+        "type": "Container",
+        "min": {"cpu": "250m", "memory": "64Mi"},
+        "maxLimitRequestRatio": {"memory": "4"},
+    }
+    await stage.kube.create(
+        "limitranges", {"metadata": {"name": "bounds"}, "spec": {"limits": [limits]}}, NAMESPACE
+    )
+    await stage.damage()
+
+
+async def no_room_for_another_pod(stage):
+    await stage.kubectl(
+        "create", "quota", "pods", f"--hard=pods={len(await stage.kube.list('pods', NAMESPACE))}"
+    )
+    await stage.damage()
+    await causes.until_plain_pods_are_refused(stage, "exceeded quota")
+
+
+SITUATIONS = [
+    Situation("full", causes.volume_is_full, "replaced", says=("backup-1.db (",)),
+    Situation("tiny", tiny_volume, "refused", says=("the new member needs",)),
+    Situation("immutable-file", immutable_file, "refused", says=("backup.db': Operation not permitted",)),
+    Situation(
+        "not-writable",
+        directory_of_root,
+        "refused",
+        says=("dumps/core",),
+        cluster=Reset(patch=causes.RESTRICTED),
+    ),
+    Situation("restricted", causes.restricted_namespace, "replaced", cluster=Reset(patch=causes.RESTRICTED)),
+    Situation("full-quota", full_quota, "replaced", cluster=WITH_LIMITS),
+    Situation("limit-range", limit_range, "replaced", cluster=WITH_LIMITS),
+    Situation("no-room-for-a-pod", no_room_for_another_pod, "refused", says=("exceeded quota",)),
+    Situation(
+        "dead-first-url",
+        causes.first_client_url_is_dead,
+        "replaced",
+        cluster=Reset(patch=causes.TWO_CLIENT_URLS),
+    ),
+]
+
+
+async def start_with_approval(stage):
+    """Return the plan that a person would approve, as text, and the result."""
+    handle = await stage.scene.start(require_approval=True, limits=LIMITS)
+
+    async def asks_or_ends():
+        progress = await stage.scene.progress(handle)
+        return progress if progress.waiting_for or progress.outcome else None
+
+    progress = await eventually(asks_or_ends, "the plan")
+    if not progress.outcome:
+        await handle.execute_update("approve", {"approver": "ann"})
+    plan = "\n".join([*(check.evidence for check in progress.verdicts), *progress.actions])
+    return plan, await stage.scene.result(handle)
+
+
+async def judge(stage, situation, before, result):
+    removed = any(step.name == "remove_member" for step in result.steps)
+    played = Played("", str(result.outcome), result.reason, removed)
+    await stage.lab.stop_traffic()
+    assert broken_promises(situation, played, before, await stage.lab.evidence()) == []
+    assert played.verdict == situation.verdict, result.reason
+    pods = await stage.kube.list("pods", NAMESPACE)
+    assert [pod["metadata"]["name"] for pod in pods if "utility" in pod["metadata"]["name"]] == []
+
+
+@pytest.mark.parametrize("situation", [each.parameter() for each in SITUATIONS])
+async def test_the_plan_for_approval_has_the_proof(stage, situation):
+    await produce(stage, situation)
+    before = await stage.lab.evidence()
+    plan, result = await start_with_approval(stage)
+    await judge(stage, situation, before, result)
+    assert [words for words in situation.says if words not in plan] == [], plan
+    assert "has no result" not in plan
+    assert (result.snapshot is not None) == (situation.verdict == "replaced")
+
+
+@pytest.mark.parametrize(
+    "situation", [Situation("immutable-file", immutable_file, "rolled_back").parameter()]
+)
+async def test_without_approval_the_utility_pod_stops_the_run_before_the_eviction(stage, situation):
+    await produce(stage, situation)
+    before = await stage.lab.evidence()
+    result = await stage.scene.result(await stage.scene.start(limits=LIMITS))
+    await judge(stage, situation, before, result)
+    assert "Operation not permitted" in result.reason
+    assert "evict_failed_pod" not in [step.name for step in result.steps]
