@@ -15,7 +15,7 @@ from replace_etcd.models.plan import Pins
 
 OLD_DATA = ".replace-etcd-old-"
 """With the id of the removed member, the directory of its kept data. No wipe deletes such a directory."""
-TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "unlink", "du", "sort", "head")
+TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
 TOOL_IS_MISSING, NOT_DELETABLE, NOT_FOUND = 3, 26, 27
 REFUSALS = {
     21: "the utility Pod was replaced by another one",
@@ -77,7 +77,8 @@ if [ "$mode" = try ]; then
     set +e
     {{
       rmdir "$dir/$aside"
-      tree -type d -exec unlink {{}} ';'
+      # Without unlink, which small images may lack, a directory is tried only by the files in it.
+      ! command -v unlink >/dev/null || tree -type d -exec unlink {{}} ';'
       tree ! -type d -exec rmdir {{}} +
       logs ! -type d -exec rmdir {{}} +
       [ -z "$old" ] || {{ mkdir "$old-$5" && rmdir "$old-$5"; }}
