@@ -1,14 +1,15 @@
 """Deletes what a scenario has left in the API, so that one lab can serve the next scenario within seconds.
 
-The namespace controller would wait five seconds before it begins, and then for every finalizer and grace period.
+Namespaces are emptied and not deleted. The namespace controller waits five seconds before it begins, and if the lab
+finalized a namespace in its place, the controller would go on to empty the next namespace of the same name.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from functools import partial
 
-from lab.kube_client import ApiError, Json, KubeClient, path_of
+from lab.kube_client import MERGE_PATCH, ApiError, Json, KubeClient, path_of
 from lab.observe import until
 
 KEPT_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
@@ -19,17 +20,19 @@ CLUSTER_WIDE = (
     "admissionregistration.k8s.io/v1/validatingadmissionpolicies",
     "storageclasses",
 )
+OWNERS = ("statefulsets", "deployments", "daemonsets")
+OWNED = ("pods", "persistentvolumeclaims")
 AT_ONCE = {"gracePeriodSeconds": 0, "propagationPolicy": "Background"}
 
 
 async def delete_workloads(client: KubeClient) -> None:
-    """Delete all namespaces but the system's, all volumes and storage classes, and all rules of admission."""
+    """Empty all namespaces but the system's; delete all volumes, storage classes and rules of admission."""
     await asyncio.gather(*(_delete_all(client, path_of(resource)) for resource in CLUSTER_WIDE))
     collections = await _namespaced_collections(client)
-    names = [item["metadata"]["name"] for item in await client.list("namespaces")]
-    await asyncio.gather(
-        *(_delete_namespace(client, name, collections) for name in names if name not in KEPT_NAMESPACES)
-    )
+    used = [
+        each for each in await client.list("namespaces") if each["metadata"]["name"] not in KEPT_NAMESPACES
+    ]
+    await asyncio.gather(*(_empty(client, namespace["metadata"], collections) for namespace in used))
     await _delete_all(client, path_of("persistentvolumes"))
 
 
@@ -43,47 +46,48 @@ async def _namespaced_collections(client: KubeClient) -> list[str]:
         for prefix, listed in zip(prefixes, served, strict=True)
         for resource in listed["resources"]
         if resource["namespaced"] and "deletecollection" in resource["verbs"]
+        if not prefix.startswith("/apis/events.k8s.io")  # the same Events as in /api/v1
     ]
 
 
-async def _delete_namespace(client: KubeClient, name: str, collections: list[str]) -> None:
-    with suppress(ApiError):  # it is terminating already
-        await client.delete(
-            "namespaces", name
-        )  # from now on, admission lets no controller create anything in it
-    await asyncio.gather(*(_delete_all(client, path.format(name)) for path in collections))
+async def _empty(client: KubeClient, metadata: Json, collections: list[str]) -> None:
+    name = metadata["name"]
+    # The last round is for what a controller created before it saw the deletion of its object.
+    for paths in (
+        [path_of(resource, "", name) for resource in OWNERS],
+        [collection.format(name) for collection in collections],
+        [path_of(resource, "", name) for resource in OWNED],
+    ):
+        await asyncio.gather(*(_delete_all(client, path) for path in paths))
+    if "deletionTimestamp" in metadata:
+        await until(partial(_is_gone, client, name))
+    else:
+        await client.patch("namespaces", name, {"metadata": {"labels": None, "annotations": None}})
 
-    async def finalized() -> bool:
-        namespace = await client.find("namespaces", name)
-        if namespace is not None:
-            await _unless_changed(
-                client, "PUT", path_of("namespaces", name, "", "finalize"), namespace | {"spec": {}}
-            )
-        return namespace is None
 
-    await until(finalized)
+async def _is_gone(client: KubeClient, namespace: str) -> bool:
+    return await client.find("namespaces", namespace) is None
 
 
 async def _delete_all(client: KubeClient, path: str) -> None:
-    async def empty() -> bool:
-        items = (await client.request("GET", path))["items"]
-        for item in items:
-            if item["metadata"].get("finalizers"):
-                own = f"{path}/{item['metadata']['name']}"
-                await _unless_changed(
-                    client, "PUT", own, item | {"metadata": item["metadata"] | {"finalizers": []}}
-                )
-        if items:
-            await _unless_changed(client, "DELETE", path, AT_ONCE)
-        return not items
+    """Delete the objects that a collection has now; controllers create some again, the default account for one."""
+    left: list[Json] = (await client.request("GET", path))["items"]
+    doomed = {item["metadata"]["uid"] for item in left}
+    while left:
+        await _unless_gone(client, "DELETE", path, AT_ONCE)
+        for metadata in (item["metadata"] for item in left if item["metadata"].get("finalizers")):
+            await _unless_gone(
+                client, "PATCH", f"{path}/{metadata['name']}", {"metadata": {"finalizers": None}}
+            )
+        left = [
+            item for item in (await client.request("GET", path))["items"] if item["metadata"]["uid"] in doomed
+        ]
 
-    await until(empty)
 
-
-async def _unless_changed(client: KubeClient, method: str, path: str, body: Json) -> None:
-    """Controllers work on the same objects; the caller looks again."""
+async def _unless_gone(client: KubeClient, method: str, path: str, body: Json) -> None:
+    content_type = MERGE_PATCH if method == "PATCH" else "application/json"
     try:
-        await client.request(method, path, body=body)
+        await client.request(method, path, body=body, content_type=content_type)
     except ApiError as error:
-        if error.code not in (404, 409):
+        if error.code != 404:
             raise

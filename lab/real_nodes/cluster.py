@@ -128,7 +128,7 @@ class RealNodes:
         raise UnknownPod(f"no node runs a pod {namespace}/{pod}")
 
     async def _kill_workloads(self) -> bool:
-        """Kill the containers of deleted namespaces, which need no grace period; return whether none was left."""
+        """Kill the containers of deleted pods, which need no grace period; return whether none was left."""
         running = (each for node in self.agents.values() for each in node.containers())
         left = [each for each in running if each.name and each.namespace not in cleanup.KEPT_NAMESPACES]
         for container in left:
