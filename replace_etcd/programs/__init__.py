@@ -4,7 +4,7 @@
 calls it through `python -m replace_etcd.programs`. Only a download needs the package py-rattler.
 """
 
-from replace_etcd.programs.cache import fetch, installed
+from replace_etcd.programs.cache import cache_folder, fetch, installed
 from replace_etcd.programs.lock import Program, ProgramUnavailable, locked
 
-__all__ = ["Program", "ProgramUnavailable", "fetch", "installed", "locked"]
+__all__ = ["Program", "ProgramUnavailable", "cache_folder", "fetch", "installed", "locked"]

@@ -49,6 +49,7 @@ from replace_etcd.programs.lock import (
 PROBE_SECONDS = 15.0
 STALL_SECONDS = 180.0
 PARALLEL_DOWNLOADS = 4
+HIDDEN_CAUSE = "Request failed after"  # all that py-rattler says of a download whose connection failed
 # The oldest system that the locked packages must run on; the wheels of requirements.lock need the same glibc.
 OLDEST_SYSTEM = {"__glibc": "2.28", "__linux": "4.18", "__unix": "0"}
 
@@ -60,7 +61,7 @@ class ChannelUnreachable(ProgramUnavailable):
 async def assemble(program: LockedProgram, staging: Path, prefix: Path) -> Path:
     """Download, verify and unpack a program below `staging`; return the folder to be renamed to `prefix`."""
     base_url, client = _channel().base_url, _client()
-    await _probe(client, base_url)
+    await _probe(client, base_url, staging)
     slots = asyncio.Semaphore(PARALLEL_DOWNLOADS)
 
     async def verified(package: Package) -> Path:
@@ -144,20 +145,33 @@ def _conda_settings() -> dict[str, object]:
     return settings
 
 
-def _client() -> Client:
+def _client(retries: int = 1) -> Client:
     try:
-        return Client.from_config(Config.load_from_default_locations("pixi"), max_retries=1)
+        return Client.from_config(Config.load_from_default_locations("pixi"), max_retries=retries)
     except exceptions.ConfigError as error:
         raise ProgramUnavailable(f"pixi's settings cannot be read: {_one_line(error)}") from error
 
 
-async def _probe(client: Client, base_url: str) -> None:
+async def _probe(client: Client, base_url: str, staging: Path) -> None:
     packages = (package for program in locked_programs().values() for package in program.packages)
     smallest = min(packages, key=lambda package: package.size)
     try:
         await _download(client, base_url, smallest, Path(os.devnull), PROBE_SECONDS)
     except ProgramUnavailable as error:
-        raise ChannelUnreachable(f"{CHANNEL} cannot be reached: {error}") from error
+        cause = await _connection_error(staging) if HIDDEN_CAUSE in str(error) else ""
+        raise ChannelUnreachable(f"{CHANNEL} cannot be reached: {cause or error}") from error
+
+
+async def _connection_error(staging: Path) -> str:
+    """Ask for the channel's index: only for that request does py-rattler say why a connection failed."""
+    gateway = Gateway(client=_client(retries=0), cache_dir=staging / "index")
+    try:
+        await asyncio.wait_for(
+            gateway.query([_channel()], ["noarch"], ["tzdata"], recursive=False), PROBE_SECONDS
+        )
+    except (exceptions.GatewayError, TimeoutError) as error:
+        return _one_line(error)
+    return ""
 
 
 @dataclass
@@ -199,4 +213,5 @@ def _verify(package: Package, archive: Path) -> None:
 
 def _one_line(error: BaseException) -> str:
     """Return an error's words without line breaks, and without the password or token of a mirror's URL."""
-    return re.sub(r"(?<=://)[^/@\s]+(?=@)|(?<=/t/)[^/\s]+", "***", " ".join(str(error).split()))
+    words = " ".join(str(error).replace("\nCaused by:", ":").split())
+    return re.sub(r"(?<=://)[^/@\s]+(?=@)|(?<=/t/)[^/\s]+", "***", words)

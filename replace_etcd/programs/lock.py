@@ -28,7 +28,6 @@ class Program(StrEnum):
     TEMPORAL = "temporal"
     HELM = "helm"
     POSTGRESQL = "postgresql"
-    PROMETHEUS = "prometheus"
 
 
 # What `make lock-programs` asks the solver for. The first package gives the program its version.
@@ -37,7 +36,6 @@ REQUIREMENTS = {
     Program.TEMPORAL: ("temporalio-cli",),
     Program.HELM: ("kubernetes-helm",),
     Program.POSTGRESQL: ("postgresql",),
-    Program.PROMETHEUS: ("prometheus",),
 }
 
 
