@@ -45,7 +45,7 @@ def line(request: pytest.FixtureRequest) -> Answers:
 
 
 def test_each_line_is_here() -> None:
-    assert {version_tuple(version)[:2] for version in LINES} == {(3, 4), (3, 5), (3, 6)}
+    assert {version_tuple(version)[:2] for version in LINES} == {(3, 4), (3, 5), (3, 6), (3, 7)}
 
 
 def test_members_with_all_their_bits_as_etcdctl_prints_them_for_people(line: Answers) -> None:
