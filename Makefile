@@ -10,14 +10,16 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-full test-real explore test-faults test-faults-quick screenshots lint lock clean
-.PHONY: programs lock-programs
+.PHONY: programs optional-programs lock-programs test-simulated
 .PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
 FETCH := $(BIN)/python -m replace_etcd.programs fetch
 
-setup: $(VENV)/.compiled
+setup: $(VENV)/.compiled optional-programs
+
+optional-programs: $(VENV)/.ready
 	@$(FETCH) --optional
 
 programs: $(VENV)/.ready
@@ -49,9 +51,9 @@ demo: $(VENV)/.compiled
 	@$(FETCH) --optional kubernetes temporal
 	@$(BIN)/replace-etcd demo $(ARGS)
 
-# mypy needs one core for half a minute, while most tests wait.
+# mypy needs one core for half a minute, while the programs are downloaded and most tests wait.
 test: $(VENV)/.ready
-	@$(MAKE) --no-print-directory --jobs=2 lint tests
+	@$(MAKE) --no-print-directory --jobs=3 lint tests
 
 # What tests import is compiled once, while mypy runs, and not by each worker of pytest. An error is told by the tests.
 $(VENV)/.tests-compiled: $(VENV)/.ready
@@ -60,21 +62,19 @@ $(VENV)/.tests-compiled: $(VENV)/.ready
 
 # CI has them watched: nothing that they start may look up or contact anything beyond this machine.
 WATCH ?=
-tests: $(VENV)/.tests-compiled
-	@$(FETCH) --optional
+tests: $(VENV)/.tests-compiled optional-programs
 	$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
 
-# Everything, with a real control plane and releases of etcd where KUBEBUILDER_ASSETS and ETCD_ASSETS name them.
+# Everything, with the releases of etcd in ETCD_ASSETS.
 test-full: setup lint
 	REPLACE_ETCD_TEST_FULL=1 $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
-	$(MAKE) test-real
+	$(MAKE) test-simulated
 	$(MAKE) test-faults
 
-# What tests/e2e and tests/attacks do on the simulated control plane, on the real one as well.
-test-real: setup
-	@if [ -z "$$KUBEBUILDER_ASSETS" ]; then echo "no real control plane: set KUBEBUILDER_ASSETS"; else \
-	REPLACE_ETCD_TEST_FULL=1 REPLACE_ETCD_TEST_KUBERNETES=real $(BIN)/python -m pytest --numprocesses=2 \
-	  tests/e2e tests/attacks -k "not simulated and not real" $(ARGS); fi
+# The tests of tests/e2e and tests/attacks that name no control plane, on the one that the target names.
+test-real test-simulated: test-%: setup
+	REPLACE_ETCD_TEST_FULL=1 REPLACE_ETCD_TEST_KUBERNETES=$* $(BIN)/python -m pytest --numprocesses=2 \
+	  tests/e2e tests/attacks -k "not simulated and not real" $(ARGS)
 
 # Every situation on real kubelets, in turn on one lab; as root. One of them: make test-nodes ARGS="-k volume-is-full"
 .PHONY: test-nodes

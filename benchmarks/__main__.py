@@ -7,7 +7,7 @@ import re
 import sys
 from pathlib import Path
 
-from lab.binaries import MissingBinary, control_plane_folder, etcd_assets
+from lab.binaries import etcd_assets
 from lab.options import LabOptions
 
 
@@ -54,21 +54,12 @@ def lab_options(asked: argparse.Namespace) -> LabOptions:
     newest = [folder for folder in etcd_assets() if folder.name.startswith("3.5.")][-1:]
     return LabOptions.model_validate(
         {
-            "kubernetes": "real" if _real() else "simulated",
             "etcd": newest[0] if newest else None,
             "pod_management": asked.pod_management,
             "database_size": asked.database_size,
             "audit_log": Path("audit.log"),
         }
     )
-
-
-def _real() -> bool:
-    try:
-        control_plane_folder()
-    except MissingBinary:
-        return False
-    return True
 
 
 def main() -> int:
@@ -104,7 +95,7 @@ def main() -> int:
     elif asked.part == "node":
         from benchmarks import node  # noqa: PLC0415
 
-        node.run(asked.user_clusters, LabOptions())
+        node.run(asked.user_clusters, LabOptions(kubernetes="simulated"))
     elif asked.part == "report":
         from benchmarks import report  # noqa: PLC0415
 

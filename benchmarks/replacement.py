@@ -33,7 +33,7 @@ async def measure(
     """Walk each way so many times, and tell after each round what there is; the ways by hand need kubectl."""
     found, noops, here = [], [], machine()
     if not _kubectl():
-        say("without kubectl (KUBEBUILDER_ASSETS) the ways by hand, a and b, are left out")
+        say("without kubectl (`make programs`) the ways by hand, a and b, are left out")
         wanted = "".join(way for way in wanted if way not in "ab")
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         case = Case(options, replica, fault, Path(name))

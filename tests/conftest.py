@@ -16,6 +16,7 @@ import re
 import shlex
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -23,7 +24,9 @@ from typing import Any
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from tests.support import loopback
+from lab.binaries import fallbacks
+from replace_etcd.programs import Program, ProgramUnavailable, installed
+from tests.support import loopback, postgres
 from tests.support.command_server import PYTHON, program
 from tests.support.needs import NEEDS
 from tests.support.own_audit import AUDIT
@@ -48,6 +51,8 @@ def pytest_configure(config: pytest.Config) -> None:
         state = TemporaryDirectory(prefix="state-", ignore_cleanup_errors=True)
         config.add_cleanup(state.cleanup)
         os.environ["XDG_STATE_HOME"] = state.name  # for processes that get none of our settings
+        with suppress(ProgramUnavailable):  # then the system's Helm is used, or its tests are left out
+            os.environ["PATH"] = f"{installed(Program.HELM)}{os.pathsep}{os.environ['PATH']}"
         config.option.tx = [f"popen//python={shlex.join(program(PYTHON))}" for _ in config.option.tx]
     config.addinivalue_line("markers", f"needs(*names): what the test needs, of {', '.join(NEEDS)}")
     config.stash[LEFT_OUT] = Counter()
@@ -140,8 +145,8 @@ def pytest_testnodedown(node: Any) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Say what the tests have to say, and in one line what was left out and why."""
-    for line in config.stash[TOLD]:
+    """Say what the tests have to say, which fallbacks are in use, and in one line what was left out and why."""
+    for line in (*config.stash[TOLD], *fallbacks(), *postgres.fallback()):
         terminalreporter.write_line(line)
     if counts := config.stash[LEFT_OUT]:
         reasons = "; ".join(f"{count} ({NEEDS[name].missing})" for name, count in sorted(counts.items()))

@@ -23,7 +23,7 @@ CONTROLLERS = (
     "persistentvolumeclaim-protection-controller,persistentvolume-protection-controller"
 )
 SERVICE_NETWORK = IPv4Network("10.96.0.0/16")
-READY_WITHIN = 60.0
+READY_WITHIN = 240.0  # it needs 4 s of processor time, which a busy machine takes minutes to give
 ETCD_CLIENT_SOCKET = (
     "unix://etcd.sock:0"  # etcd 3.5.1 accepts this form only; relative to the working directory
 )

@@ -3,12 +3,11 @@
 import asyncio
 import base64
 import os
-import sys
-from pathlib import Path
 
 import httpx
 import pytest
 
+from lab.binaries import temporal_program
 from replace_etcd.api import tokens
 from tests.support.api_process import serving
 from tests.support.encryption import encrypting, line
@@ -93,7 +92,7 @@ async def test_the_temporal_cli_reads_through_it_what_is_stored(server, client, 
 
 async def temporal(server, workflow_id, *words):
     process = await asyncio.create_subprocess_exec(
-        *(Path(sys.executable).with_name("temporal"), "workflow", "show", "--detailed"),
+        *(temporal_program(), "workflow", "show", "--detailed"),
         *("--workflow-id", workflow_id, "--address", server.address, *words),
         stdout=asyncio.subprocess.PIPE,
         env=os.environ | {"TEMPORAL_CONFIG_FILE": os.devnull},

@@ -55,7 +55,7 @@ async def test_a_removal_that_comes_after_the_new_member_joined_removes_nobody(t
     replaced(result, report)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_path: Path) -> None:
     """The object looks as it did when the patch was made; only its version tells that it was put back since."""
     patch = Late()

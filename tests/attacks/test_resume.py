@@ -25,12 +25,12 @@ from tests.support.meddling import (
     record_of,
     stateful_set,
 )
-from tests.support.scene import NAMESPACE, REAL, Scene, replaced, scene_of
+from tests.support.scene import NAMESPACE, REAL, SIMULATED, Scene, replaced, scene_of
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 SOON = {"rejoin": "PT5S"}
-KUBERNETES = pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+KUBERNETES = pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 
 
 async def rests_safely(scene: Scene) -> None:

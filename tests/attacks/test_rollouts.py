@@ -31,7 +31,7 @@ from tests.support.meddling import (
     stateful_set,
     upgrade,
 )
-from tests.support.scene import NAMESPACE, REAL, Scene, as_before, nothing_lost, replaced, scene_of
+from tests.support.scene import NAMESPACE, REAL, SIMULATED, Scene, as_before, nothing_lost, replaced, scene_of
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
@@ -133,7 +133,7 @@ async def test_a_strategy_restored_after_the_removal_goes_away_before_a_survivor
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_under_parallel_a_higher_ordinal_may_be_restarted_once_and_no_other(
     tmp_path: Path, kubernetes: str
 ) -> None:

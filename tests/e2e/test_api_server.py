@@ -23,7 +23,7 @@ from tests.support.attack import attack, newer_etcd
 from tests.support.busy_api_server import too_busy_for
 from tests.support.faults.proxy import Rule, drop_in_the_middle, on
 from tests.support.meddling import Handle, into_the_drain, let_it_drain, nothing_left
-from tests.support.scene import REAL, WITHIN, Scene, replaced, scene_of
+from tests.support.scene import REAL, SIMULATED, WITHIN, Scene, replaced, scene_of
 from tests.support.waiting import until
 from tests.support.worker_account import ACCOUNT, USER, identity, scene
 
@@ -92,7 +92,7 @@ async def _has_failed(handle: Handle) -> bool:
 @pytest.mark.parametrize(
     ("steps", "kubernetes"),
     [
-        pytest.param(WORST, *REAL.values, marks=[*REAL.marks, pytest.mark.needs("minutes")]),
+        pytest.param(WORST, *REAL.values, marks=[*REAL.marks, pytest.mark.needs("time")]),
         pytest.param(WORST, "simulated", marks=pytest.mark.needs("time")),
         pytest.param(STEPS, "simulated", marks=pytest.mark.needs("time")),
         pytest.param(STEPS, *REAL.values, marks=[*REAL.marks, pytest.mark.needs("time")]),
@@ -117,7 +117,7 @@ async def test_one_that_is_killed_in_the_middle_of_steps(
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize("step", ["join_existing_on_delete", "evict_failed_pod", "remove_member"])
 async def test_one_that_hangs_until_an_attempt_has_given_up(
     tmp_path: Path, kubernetes: str, step: str
@@ -136,7 +136,7 @@ async def test_one_that_hangs_until_an_attempt_has_given_up(
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_one_that_answers_slowly(tmp_path: Path, kubernetes: str) -> None:
     """Every answer takes up to a second and a half, from the beginning to the end."""
     async with judged_scene(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as play:
@@ -181,7 +181,7 @@ async def test_one_that_is_too_busy_for_the_worker(tmp_path: Path, kubernetes: s
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(
     "command",
     ["hashkv", "member.*remove", "member.*add", "/bin/sh"],
@@ -201,7 +201,7 @@ async def test_an_exec_that_is_cut_in_its_middle(tmp_path: Path, kubernetes: str
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(("node", "step"), [("node-2", "create_utility_pod"), ("node-1", "promote_member")])
 async def test_a_node_agent_that_is_dead_until_its_node_is_not_ready(
     tmp_path: Path, kubernetes: str, node: str, step: str

@@ -27,7 +27,7 @@ async def started_with(scene: Scene) -> set[str]:
     return {name for pod in pods if pod for name in names_in(pod["spec"], "kube-etcd")}
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_before_the_removal_everything_goes_back(tmp_path: Path) -> None:
     async with scene_of(LAB, tmp_path) as scene:
         before = await config_maps(scene)

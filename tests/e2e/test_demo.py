@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from lab.binaries import default_control_plane
 from tests.support.demo_report import LAST_STEP, holds
-from tests.support.scene import REAL
+from tests.support.scene import REAL, SIMULATED
 
 WITHIN = 480.0
 
@@ -124,6 +125,14 @@ def leaves_nothing(demo: Demo) -> None:
     assert list(demo.directory.iterdir()) == []
 
 
+async def interrupted_cleanly(demo: Demo) -> None:
+    """Ctrl-C ends it with one line, and leaves nothing."""
+    assert await demo.interrupt() == 130
+    assert "interrupted; stopping everything" in demo.text
+    assert "Traceback" not in demo.text
+    leaves_nothing(demo)
+
+
 def exports(demo: Demo) -> dict[str, str]:
     """The variables that it told people to set."""
     words = [line.split() for line in demo.out if line.split()[:1] == ["export"]]
@@ -131,7 +140,7 @@ def exports(demo: Demo) -> dict[str, str]:
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_the_demo_replaces_the_member_and_reports(
     demo: Demo, tmp_path_factory: pytest.TempPathFactory, kubernetes: str
 ) -> None:
@@ -141,6 +150,8 @@ async def test_the_demo_replaces_the_member_and_reports(
     report = json.loads(file.read_text())
     holds(report)
     assert (report["kubernetes"] == "simulated") == (kubernetes == "simulated")
+    assert f"real: etcd {report['etcd']}, from " in demo.text
+    assert (f"real: Kubernetes {report['kubernetes']} (" in demo.text) == (kubernetes == "real")
     assert "Web UI: http://127.0.0.1:" in demo.text
     assert f"done   {LAST_STEP}" in demo.text
     assert "Replaced; no write lost" in demo.text
@@ -148,24 +159,26 @@ async def test_the_demo_replaces_the_member_and_reports(
 
 
 @pytest.mark.needs("minutes")
-@pytest.mark.parametrize(
-    "moment",
-    [
-        pytest.param("Temporal answers", marks=pytest.mark.needs("time")),
-        pytest.param("three nodes are registered", marks=pytest.mark.needs("time")),
-        "done   cordon_node",
-    ],
-)
+async def test_it_names_the_programs_that_it_runs_and_ctrl_c_ends_them(demo: Demo) -> None:
+    await demo.start()
+    await demo.until("done   cordon_node")
+    real = default_control_plane() == "real"
+    assert any("kube-apiserver" in command for command in demo.processes()) == real
+    assert ("real: Kubernetes v1." in demo.text) == real
+    assert ("Fallback: the control plane is simulated" in demo.text) != real
+    assert "real: Temporal CLI 1." in demo.text
+    await interrupted_cleanly(demo)
+
+
+@pytest.mark.needs("time")
+@pytest.mark.parametrize("moment", ["Temporal answers", "three nodes are registered"])
 async def test_ctrl_c_leaves_nothing_behind(demo: Demo, moment: str) -> None:
     await demo.start()
     await demo.until(moment)
-    assert await demo.interrupt() == 130
-    assert "interrupted; stopping everything" in demo.text
-    assert "Traceback" not in demo.text
-    leaves_nothing(demo)
+    await interrupted_cleanly(demo)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_a_demo_that_is_killed_takes_its_processes_along(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")

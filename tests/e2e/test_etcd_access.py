@@ -66,6 +66,7 @@ def is_rolled_out(stateful_set):
     return current and status.get("updatedReplicas") == status.get("readyReplicas") == 3
 
 
+@pytest.mark.needs("time")
 async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path):
     """The certificate names the pods only, its file has another name, and each option is a variable as well."""
     snapshots = tmp_path / "snapshots"

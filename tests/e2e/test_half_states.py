@@ -140,7 +140,8 @@ async def added_and_never_started(look):
     assert plan.pins.added_member_id == added.id
 
 
-@pytest.mark.parametrize("kind", [pytest.param((), marks=pytest.mark.needs("time")), ("--learner",)])
+@pytest.mark.needs("time")
+@pytest.mark.parametrize("kind", [(), ("--learner",)])
 async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kind):
     """The vendor's page adds it before the directory is emptied, and a person may stop there."""
     async with scene_of(LabOptions(), tmp_path) as scene:

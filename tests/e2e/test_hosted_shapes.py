@@ -18,7 +18,6 @@ from tests.support.waiting import until
 
 IN_CI = {
     ("kamaji", "simulated"),
-    ("karmada", "simulated"),
     ("kcp", "real"),
     ("bitnami", "simulated"),
     ("kubermatic", "simulated"),

@@ -54,7 +54,7 @@ async def test_a_cancel_during_the_drain_puts_everything_back(tmp_path: Path) ->
     as_before(report)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_a_run_that_is_stopped_where_it_has_forgotten_what_it_began_puts_everything_back(
     tmp_path: Path,
 ) -> None:

@@ -131,7 +131,7 @@ async def test_it_starts_elsewhere_on_a_new_volume_and_the_old_one_is_kept(
     assert any(volume_of(failed) in left for left in result.left)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=TIME), REAL])
 async def test_a_new_member_that_is_lost_with_its_node_is_replaced_in_its_turn(
     tmp_path: Path, kubernetes: str
@@ -176,10 +176,8 @@ async def goes_on(scene: Scene, run: Run, end: str) -> Run:
     return await scene.start(new_volume=True)
 
 
-@pytest.mark.needs("minutes")
-@pytest.mark.parametrize(
-    "end", [pytest.param("abandon", marks=TIME), "terminate", pytest.param("retry", marks=TIME)]
-)
+@pytest.mark.needs("time")
+@pytest.mark.parametrize("end", ["abandon", "terminate", "retry"])
 async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: Path, end: str) -> None:
     """A member was removed before, so nothing goes back to `new`: not while people are asked, nor after a failure."""
     snapshots = tmp_path / "snapshots"

@@ -16,7 +16,7 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
 from tests.support.preflight_in_lab import Looking, looking
-from tests.support.scene import NAMESPACE, REAL
+from tests.support.scene import NAMESPACE, REAL, SIMULATED
 
 WARN, OK = Verdict.WARN, Verdict.OK
 READY = {"type": "Ready", "status": "True"}
@@ -73,7 +73,7 @@ async def owner_says(look: Looking, status: Any, *, v2: bool = False) -> AsyncIt
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_every_refusal_is_shown_at_once_and_is_gone_once_it_is_mended(
     tmp_path: Path, kubernetes: str
 ) -> None:

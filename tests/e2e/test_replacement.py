@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.binaries import etcd_assets
+from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.options import LabOptions
 from tests.support.scene import replaced, scene_of
 from tests.support.variants import Variant, parameters
@@ -31,13 +31,14 @@ async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) ->
 @pytest.mark.parametrize(
     "line",
     [
-        pytest.param("3.4", marks=pytest.mark.needs("etcd-3.4")),
+        pytest.param("3.4", marks=pytest.mark.needs("etcd-3.4", "minutes")),
         pytest.param("3.5", marks=pytest.mark.needs("etcd-3.5", "time")),
-        pytest.param("3.6", marks=pytest.mark.needs("etcd-3.6")),
+        pytest.param("3.6", marks=pytest.mark.needs("etcd-3.6", "minutes")),
+        pytest.param("3.7", marks=pytest.mark.needs("etcd-3.7", "time")),
     ],
 )
 async def test_every_line_of_etcd_is_replaced_alike(tmp_path: Path, line: str) -> None:
-    """As a learner, and with a snapshot: its tools differ. (3.5.1, which joins as a voter, is all other tests'.)"""
+    """As a learner, and with a snapshot: its tools differ."""
     etcd = next(folder for folder in etcd_assets() if folder.name.startswith(f"{line}."))
     kept = tmp_path / "snapshots"
     kept.mkdir()
@@ -52,3 +53,16 @@ async def test_every_line_of_etcd_is_replaced_alike(tmp_path: Path, line: str) -
     assert result.snapshot.total_keys > 0
     promoted = next(step for step in result.steps if step.name == "promote_member")
     assert promoted.note.endswith("is a voter")
+
+
+@pytest.mark.needs("minutes")
+async def test_the_new_member_of_etcd_3_5_1_joins_as_a_voter(tmp_path: Path) -> None:
+    """Where ETCD_ASSETS is set, the other tests run a release whose new member joins as a learner."""
+    async with scene_of(LabOptions(etcd=distributed_etcd_folder()), tmp_path) as scene:
+        await scene.destroy()
+        result = await scene.result(await scene.start())
+        report = await scene.judgement()
+    replaced(result, report)
+    assert report.etcd == "3.5.1"
+    added = next(step for step in result.steps if step.name == "add_member")
+    assert added.note.endswith(", voter")

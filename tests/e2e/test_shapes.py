@@ -19,7 +19,7 @@ from lab.options import LabOptions
 from replace_etcd.models.plan import Plan
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
 from tests.support.preflight_in_lab import Looking, looking
-from tests.support.scene import NAMESPACE, REAL, replaced, scene_of
+from tests.support.scene import NAMESPACE, REAL, SIMULATED, replaced, scene_of
 from tests.support.variants import IN_COMMAND
 
 MARK = "replace-etcd/"
@@ -27,7 +27,7 @@ ETCD_PODS = {"matchLabels": {"app": "kube-etcd"}}
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(
     "shapes", [IN_COMMAND, *((name,) for name in SHAPES if name != "network-disks")], ids="+".join
 )
@@ -41,7 +41,7 @@ async def test_a_shape_is_carried_out(tmp_path: Path, kubernetes: str, shapes: t
 
 
 @pytest.mark.needs("time")
-@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
+@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_beside_others_and_under_a_budget_that_its_controller_makes_again(
     tmp_path: Path, kubernetes: str
 ) -> None:

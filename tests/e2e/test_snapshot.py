@@ -1,7 +1,7 @@
 """The snapshot on real etcd: a good one is restored, and every bad one stops the run before anything is removed.
 
-One lab, whose kube-etcd-1 has failed and whose utility Pod is there, serves all tests on etcd 3.5.1; the faults are
-real: a node agent that dies, a byte that is changed in the Pod, a file system without room.
+One lab, whose kube-etcd-1 has failed and whose utility Pod is there, serves all tests on the default etcd; the faults
+are real: a node agent that dies, a byte that is changed in the Pod, a file system without room.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.preflight import PreflightActivities
 from activities.snapshot import ATTEMPTS, SnapshotActivities
 from activities.utility_pod import UtilityPodActivities
-from lab.binaries import distributed_etcd_folder, etcd_assets
+from lab.binaries import etcd_assets, etcd_folder
 from lab.client import LabClient
 from lab.options import LabOptions
 from lab.runner import running_lab
@@ -207,7 +207,7 @@ async def kept_and_restored(prepared: PreparedSnapshot, directory: Path, etcd: P
 async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
-    snapshot = await kept_and_restored(prepared, tmp_path, distributed_etcd_folder())
+    snapshot = await kept_and_restored(prepared, tmp_path, etcd_folder())
     assert snapshot.size > DATABASE
 
 
@@ -216,7 +216,7 @@ async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
 async def test_other_lines_of_etcd_and_a_real_control_plane_serve_alike(
     kind: dict[str, str], tmp_path: Path
 ) -> None:
-    etcd = distributed_etcd_folder()
+    etcd = etcd_folder()
     options = LabOptions.model_validate({key: value for key, value in kind.items() if key != "line"})
     if "line" in kind:
         etcd = next(folder for folder in etcd_assets() if folder.name.startswith(f"{kind['line']}."))

@@ -84,7 +84,7 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
     as_before(report)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(tmp_path: Path) -> None:
     """Its replica, whose disk was there, starts elsewhere on a new one."""
     async with scene_of(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as scene:
@@ -108,7 +108,7 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
     [
         ({"node": NODE}, "node"),
         pytest.param({}, "node", marks=pytest.mark.needs("time")),
-        ({"node": NODE}, "pods"),
+        pytest.param({"node": NODE}, "pods", marks=pytest.mark.needs("time")),
     ],
     ids=["node", "all", "only the pods deleted"],
 )

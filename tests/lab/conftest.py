@@ -1,5 +1,20 @@
 """The fixtures of this folder."""
 
-from tests.support.lab.control_plane import client, control_plane, kubelet, pki, world
+from collections.abc import Iterator
 
-__all__ = ["client", "control_plane", "kubelet", "pki", "world"]
+import pytest
+
+from lab.control_plane import ControlPlane
+from lab.pki import AdminPki
+from tests.support.lab.control_plane import COMPARED, client, kubelet, pki, run_control_plane, world
+
+__all__ = ["client", "kubelet", "pki", "world"]
+
+
+@pytest.fixture(scope="package", params=COMPARED)
+def control_plane(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki
+) -> Iterator[ControlPlane]:
+    """A running control plane: the simulated one, and in `make test-full` the real one to compare it with."""
+    with run_control_plane(request.param, tmp_path_factory.mktemp(request.param), pki) as started:
+        yield started

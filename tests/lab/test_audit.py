@@ -11,7 +11,7 @@ import pytest
 
 from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
-from tests.support.lab.control_plane import KINDS, make_control_plane
+from tests.support.lab.control_plane import COMPARED, make_control_plane
 from tests.support.lab.world import World
 
 Json = dict[str, Any]
@@ -23,7 +23,7 @@ def audit_log(tmp_path: Path) -> Path:
     return tmp_path / "audit.log"
 
 
-@pytest.fixture(params=KINDS)
+@pytest.fixture(params=COMPARED)
 async def control_plane(
     request: pytest.FixtureRequest, tmp_path: Path, pki: AdminPki, audit_log: Path
 ) -> AsyncIterator[ControlPlane]:

@@ -12,14 +12,14 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.support.lab.control_plane import KINDS, make_control_plane
+from tests.support.lab.control_plane import COMPARED, make_control_plane
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.world import World, uid_of
 
 pytestmark = pytest.mark.needs("minutes")
 
 
-@pytest.fixture(params=KINDS)
+@pytest.fixture(params=COMPARED)
 async def control_plane(
     request: pytest.FixtureRequest, tmp_path: Path, pki: AdminPki
 ) -> AsyncIterator[ControlPlane]:

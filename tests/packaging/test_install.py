@@ -130,7 +130,7 @@ def test_installed_from_git_it_replaces_a_member_outside_the_checkout(ways: Path
     holds(json.loads(report.read_text()))
 
 
-@pytest.mark.needs("git", "namespaces", "minutes")
+@pytest.mark.needs("git", "namespaces", "time")
 async def test_installed_in_another_way_it_plans_a_replacement_outside_the_checkout(
     ways: Path, tmp_path: Path
 ) -> None:

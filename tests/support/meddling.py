@@ -9,7 +9,7 @@ from typing import Any
 
 from temporalio.client import WorkflowHandle
 
-from lab.binaries import etcd_assets
+from lab.binaries import default_control_plane, etcd_assets
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.models import LabReport
 from lab.options import LabOptions
@@ -30,11 +30,11 @@ ROLLING = {"type": "RollingUpdate"}
 WITHIN = 480.0
 
 
-def etcd_35(kubernetes: str = "simulated", pod_management: str = "OrderedReady") -> LabOptions:
+def etcd_35(kubernetes: str | None = None, pod_management: str = "OrderedReady") -> LabOptions:
     """A lab with an etcd whose new members join as learners."""
     etcd = next(folder for folder in etcd_assets() if folder.name.startswith("3.5."))
     return LabOptions.model_validate(
-        {"etcd": etcd, "kubernetes": kubernetes, "pod_management": pod_management}
+        {"etcd": etcd, "kubernetes": kubernetes or default_control_plane(), "pod_management": pod_management}
     )
 
 

@@ -92,12 +92,13 @@ NEEDS = {
         lambda: shutil.which("chromium") is not None, "no Chromium for the Web UI: apt install chromium"
     ),
     "kubernetes": Need(_real_control_plane, _no_control_plane()),
-    "kubectl": Need(_kubectl, "no kubectl, or not all of the control plane, in KUBEBUILDER_ASSETS"),
+    "kubectl": Need(_kubectl, "no real control plane with kubectl: make programs"),
     "etcd-3.4": Need(
         _etcd("3.4"), "no etcd 3.4: set ETCD_ASSETS (Debian's etcd-server and etcd-client have it)"
     ),
     "etcd-3.5": Need(_etcd("3.5"), "no newer etcd 3.5: set ETCD_ASSETS"),
     "etcd-3.6": Need(_etcd("3.6"), "no etcd 3.6: set ETCD_ASSETS"),
+    "etcd-3.7": Need(_etcd("3.7"), "no etcd 3.7: set ETCD_ASSETS"),
     "namespaces": Need(_namespaces, "no namespaces permitted: run as root, or allow user namespaces"),
     "iptables": Need(_iptables, "no iptables for the NetworkPolicies: apt install iptables"),
     "mounts": Need(
@@ -112,7 +113,7 @@ NEEDS = {
     "curl": Need(lambda: shutil.which("curl") is not None, "no curl"),
     "promtool": Need(lambda: shutil.which("promtool") is not None, "no promtool: apt install prometheus"),
     "git": Need(lambda: shutil.which("git") is not None, "no git"),
-    "helm": Need(lambda: shutil.which("helm") is not None, "no helm for the chart"),
+    "helm": Need(lambda: shutil.which("helm") is not None, "no helm for the chart: make programs"),
     "docker compose": Need(_docker_compose, "no docker with its compose plugin"),
     "minutes": Need(
         lambda: bool({"REPLACE_ETCD_TEST_CI", "REPLACE_ETCD_TEST_FULL"} & set(os.environ)),
@@ -124,6 +125,10 @@ NEEDS = {
     "real nodes": Need(lambda: not what_is_missing(), what_is_missing()),
     "all situations": Need(
         lambda: "REPLACE_ETCD_TEST_NODES" in os.environ, "every situation: make test-nodes"
+    ),
+    "fallback": Need(
+        lambda: "REPLACE_ETCD_TEST_FULL" in os.environ or not _real_control_plane(),
+        "time for the simulated control plane beside the real one: make test-full",
     ),
     "root": Need(lambda: os.geteuid() == 0, "not root"),
 }

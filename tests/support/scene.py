@@ -32,6 +32,8 @@ from tests.support.own_audit import own_audit
 
 NAMESPACE = "user-cluster-1"
 REAL = pytest.param("real", marks=pytest.mark.needs("kubernetes"))
+SIMULATED = pytest.param("simulated", marks=pytest.mark.needs("fallback"))
+"""The row beside `REAL`: it runs where there is no real control plane, and in `make test-full`."""
 WITHIN = 480.0
 QUERY_TRIES = 5
 """Of one that nobody answers for some seconds."""

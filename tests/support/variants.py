@@ -5,7 +5,7 @@ values, and every row, which takes hours (tests/unit/test_variants.py).
 """
 
 import itertools
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
@@ -60,8 +60,10 @@ class Variant:
         return {"pod_disruption_budget": self.budget, **self.wishes}
 
 
-EVERY_RUN = (Variant("simulated", "kube-etcd-1", "wipe", "Parallel", "delete", IN_COMMAND),)
-"""What `make test` has time for wherever it runs, beside the fault matrix, which has both policies."""
+EVERY_RUN = (Variant("real", "kube-etcd-1", "wipe", "Parallel", "delete", IN_COMMAND),)
+"""What `make test` has time for, beside the fault matrix, which has both policies."""
+FALLBACK = tuple(replace(variant, kubernetes="simulated") for variant in EVERY_RUN)
+"""The same rows for a machine without a real control plane."""
 IN_CI = (
     *EVERY_RUN,
     Variant("simulated", "kube-etcd-0", "corrupt-wal", "Parallel", "keep", BY_VARIABLE),
@@ -73,6 +75,7 @@ IN_CI = (
 )
 PAIRWISE = (
     *IN_CI,
+    *FALLBACK,
     Variant("simulated", "kube-etcd-2", "hang", "OrderedReady", "keep", MANY_SHAPES),
     Variant("simulated", "kube-etcd-1", "corrupt-wal", "Parallel", "keep", (), {"drain": "replica"}),
     Variant("simulated", "kube-etcd-1", "corrupt-db", "Parallel", "keep", (), {"join_as": "learner"}),
@@ -93,6 +96,8 @@ def parameters() -> list[Any]:
 
 def _parameter(variant: Variant) -> Any:
     marks = list(REAL.marks) if variant.kubernetes == "real" else []
-    if variant not in EVERY_RUN:
+    if variant in FALLBACK:
+        marks.append(pytest.mark.needs("fallback"))
+    elif variant not in EVERY_RUN:
         marks.append(pytest.mark.needs("minutes" if variant in IN_CI else "time"))
     return pytest.param(variant, id="-".join(variant.key), marks=marks)

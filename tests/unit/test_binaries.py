@@ -4,7 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from lab.binaries import CONTROL_PLANE_PROGRAMS, MissingBinary, control_plane_folder, etcd_assets
+from lab.binaries import (
+    CONTROL_PLANE_PROGRAMS,
+    MissingBinary,
+    control_plane_folder,
+    distributed_etcd_folder,
+    etcd_assets,
+    etcd_folder,
+)
+from lab.options import LabOptions
 from tests.support.documents import ROOT
 
 GET = "https://dl.k8s.io/RELEASE/bin/linux/ARCH/NAME"
@@ -44,7 +52,9 @@ def test_none_is_named_or_fetched(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
     assert sentence().startswith("Kubernetes is not installed: ")
-    assert "run `make programs`, or set KUBEBUILDER_ASSETS to a folder with kube-apiserver, " in sentence()
+    assert (
+        "fetch --retry kubernetes`, or set KUBEBUILDER_ASSETS to a folder with kube-apiserver, " in sentence()
+    )
 
 
 def test_a_whole_one_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,3 +66,22 @@ def test_the_document_says_the_same() -> None:
     text = (ROOT / "CONTRIBUTING.md").read_text()
     assert GET in text
     assert all(program in text for program in CONTROL_PLANE_PROGRAMS)
+
+
+def test_the_default_etcd_is_the_newest_there_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ETCD_ASSETS", str(tmp_path))
+    chosen = []
+    for release in ("3.4.23", "3.10.0", "3.7.4"):
+        (tmp_path / release).mkdir()
+        folder_with(tmp_path / release, "etcd", "etcdctl")
+        chosen.append(etcd_folder())
+    assert chosen == [distributed_etcd_folder(), tmp_path / "3.10.0", tmp_path / "3.10.0"]
+
+
+def test_a_lab_has_the_real_control_plane_wherever_there_is_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(tmp_path))
+    assert LabOptions().kubernetes == "simulated"
+    folder_with(tmp_path, *CONTROL_PLANE_PROGRAMS)
+    assert LabOptions().kubernetes == "real"

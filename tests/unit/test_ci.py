@@ -1,4 +1,4 @@
-"""Where Debian's etcd or Helm is not to be had, `.ci/run` goes on and says so.
+"""Where Debian's etcd or a program of conda-forge is not to be had, `.ci/run` goes on and says so.
 
 Here `make` only prints what it is given, and no package can be downloaded.
 """
@@ -13,14 +13,12 @@ from pathlib import Path
 import pytest
 
 RUN = Path(__file__).parents[2] / ".ci" / "run"
-MAKE = 'ls "$ETCD_ASSETS"; echo "== 7 passed in 0.10s =="; echo a plugin says goodbye'
+MAKE = '[[ $1 == programs ]] && exit; ls "$ETCD_ASSETS"; echo "== 7 passed in 0.10s =="; echo a plugin says goodbye'
 DOWNLOADED = "touch etcd.deb"
 UNPACKED = """mkdir -p "$3/usr/bin"
 printf '#!/bin/sh\\necho etcd Version: 3.4.23\\n' >"$3/usr/bin/etcd"
 chmod +x "$3/usr/bin/etcd"
 """
-NO_PIP = "echo no pip >&2; exit 1"
-WITHOUT_HELM = "going on without Helm, which was not to be had within a minute: no pip\n"
 AT_ONCE = f'exec {shutil.which("timeout")} --kill-after=0.1 0.1 "${{@:3}}"'
 STUBBORN = "trap '' TERM; while true; do sleep 0.1; done"
 
@@ -31,7 +29,7 @@ def run(directory: Path, **scripts: str) -> subprocess.CompletedProcess[str]:
     copy.parent.mkdir(parents=True)
     programs.mkdir()
     shutil.copy(RUN, copy)
-    for name, script in {"make": MAKE, "python3": NO_PIP, **scripts}.items():
+    for name, script in {"make": MAKE, **scripts}.items():
         program = programs / name.replace("_", "-")
         program.write_text(f"#!/usr/bin/env bash\n{script}\n")
         program.chmod(0o755)
@@ -65,14 +63,14 @@ def test_without_debians_etcd_the_run_goes_on_and_says_so(
     assert done.stdout.splitlines()[0] == "3.5.35"
     assert done.stdout.splitlines()[-1] == "== 7 passed in 0.10s =="
     assert "going on without Debian's etcd, which was not to be had" in done.stderr
-    assert done.stderr.endswith(said + WITHOUT_HELM)
+    assert done.stderr.endswith(said)
 
 
 def test_debians_etcd_stands_beside_the_others(tmp_path: Path) -> None:
     beside(tmp_path, "3.5.35")
     done = run(tmp_path, apt_get=DOWNLOADED, dpkg=UNPACKED)
     assert done.stdout.splitlines()[:2] == ["3.4.23", "3.5.35"]
-    assert done.stderr == WITHOUT_HELM
+    assert done.stderr == ""
 
 
 def test_what_lies_beside_the_checkout_stays_as_it_is(tmp_path: Path) -> None:
@@ -80,3 +78,23 @@ def test_what_lies_beside_the_checkout_stays_as_it_is(tmp_path: Path) -> None:
     folder = beside(tmp_path, "3.4.23")
     run(tmp_path, apt_get=DOWNLOADED, dpkg=UNPACKED)
     assert [path.name for path in folder.iterdir()] == ["etcd"]
+
+
+def test_the_package_lists_are_updated_before_a_download(tmp_path: Path) -> None:
+    run(tmp_path, apt_get=f'echo "$1" >>{tmp_path}/calls', dpkg=UNPACKED)
+    calls = (tmp_path / "calls").read_text().split()
+    assert calls[0] == "update"
+    assert "download" in calls[1:]
+
+
+@pytest.mark.parametrize("fetched", [True, False])
+def test_the_kubernetes_beside_the_checkout_is_only_a_fallback(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fetched: bool
+) -> None:
+    monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
+    folder = tmp_path / "shared" / "kubernetes"
+    folder.mkdir(parents=True)
+    make = f'[[ $1 == programs ]] && exit {int(not fetched)}; echo "$KUBEBUILDER_ASSETS"'
+    done = run(tmp_path, make=make, apt_get=DOWNLOADED, dpkg=UNPACKED)
+    assert done.stdout.splitlines()[0] == ("" if fetched else str(folder))
+    assert ("going on with the Kubernetes beside the checkout" in done.stderr) is not fetched

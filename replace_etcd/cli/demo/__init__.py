@@ -20,6 +20,14 @@ Fault = Annotated[
         show_default="corrupt-wal; hang for bitnami, which repairs the others",
     ),
 ]
+ControlPlane = Annotated[
+    options.ControlPlaneName | None,
+    typer.Option(
+        "--kubernetes",
+        help="The control plane; the real one comes from conda-forge, or from the directory KUBEBUILDER_ASSETS.",
+        show_default="real if it is installed, else simulated",
+    ),
+]
 Keep = Annotated[bool, typer.Option("--keep", help="Keep everything running at the end, until Ctrl-C.")]
 JsonFile = Annotated[
     Path | None, typer.Option("--json", metavar="FILE", help="Write the report as JSON to this file.")
@@ -31,7 +39,7 @@ def demo(
     replica: Replica = None,
     fault: Fault = None,
     etcd: options.Etcd = None,
-    kubernetes: options.ControlPlane = "simulated",
+    kubernetes: ControlPlane = None,
     database_size: options.DatabaseSize = "0",
     pod_management: options.PodManagement = "OrderedReady",
     shape: options.Shape = None,
@@ -50,9 +58,18 @@ def demo(
     healthy member restarted, and everything is as it was before.
     """
     lab_extra.load()
-    from replace_etcd.cli.demo import play  # noqa: PLC0415 - loaded when it runs
+    from replace_etcd.cli.demo import play, programs  # noqa: PLC0415 - loaded when it runs
 
-    lab = options.LabChoice(etcd, kubernetes, database_size, pod_management, shape)
+    lab = options.LabChoice(etcd, programs.control_plane(kubernetes), database_size, pod_management, shape)
     usual: options.FaultName = "hang" if shape == "bitnami" else "corrupt-wal"
-    chosen = play.DemoOptions(replica, fault or usual, lab, pdb, drain, keep=keep, json_file=json_file)
+    chosen = play.DemoOptions(
+        replica,
+        fault or usual,
+        lab,
+        pdb,
+        drain,
+        keep=keep,
+        default_control_plane=kubernetes is None,
+        json_file=json_file,
+    )
     running.run(play.run_demo(chosen), on_interrupt="interrupted; stopping everything")

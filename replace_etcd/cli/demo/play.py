@@ -12,6 +12,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
+from lab.binaries import fallbacks, temporal_program
 from lab.fixture import facts_of
 from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
@@ -19,7 +20,7 @@ from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
 from replace_etcd.cli.commands.follow import follow
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
-from replace_etcd.cli.demo import report
+from replace_etcd.cli.demo import programs, report
 from replace_etcd.cli.demo.system import DemoSystem, running_system
 from replace_etcd.cli.exits import CliError, Exit, exit_code
 from replace_etcd.cli.options import DrainModeName, FaultName, LabChoice, PdbModeName
@@ -40,6 +41,8 @@ class DemoOptions:
     pdb: PdbModeName | None
     drain: DrainModeName | None
     keep: bool
+    default_control_plane: bool
+    """Whether `--kubernetes` was left out, so that a simulated control plane is a fallback."""
     json_file: Path | None
 
 
@@ -49,11 +52,16 @@ async def run_demo(options: DemoOptions) -> int:
     replica = _replica(options, lab)
     narrator = Narrator(Console(highlight=False))
     narrator.say(f"starting Temporal and a lab ({lab.kubernetes} control plane)")
+    async with lab_errors():
+        for line in fallbacks(control_plane=options.default_control_plane):
+            narrator.say(line)
     async with (
         lab_errors(),
         connection.temporal_errors(),
         running_system(lab, task_queue, narrator) as system,
     ):
+        for line in await programs.describe(lab, await system.lab.status()):
+            narrator.say(line)
         failed = await _destroy(replica, options.fault, system, narrator)
         code = await _replace(failed, options, system, narrator)
         if options.keep:
@@ -142,14 +150,14 @@ def judge(ending: replacements.Ending, written: report.DemoReport, lab: LabRepor
 
 def usage(system: DemoSystem) -> str:
     """Commands for another terminal, while everything is kept running."""
-    directory = system.lab.layout.directory
+    directory, temporal = system.lab.layout.directory, shlex.quote(str(temporal_program()))
     return "\n".join(
         (
             "",
             "Everything keeps running until Ctrl-C. To look at it:",
             f"  Web UI: {system.temporal.ui}",
             f"  export TEMPORAL_ADDRESS={system.temporal.address}",
-            f"  {_program('temporal')} workflow show --workflow-id {replacements.workflow_id_of(USER_CLUSTER)}",
+            f"  {temporal} workflow show --workflow-id {replacements.workflow_id_of(USER_CLUSTER)}",
             f"  {_program('replace-etcd')} status {USER_CLUSTER}",
             f"  export KUBECONFIG={shlex.quote(str(system.lab.kubeconfig))}",
             f"  kubectl -n {USER_CLUSTER} get pods -o wide",

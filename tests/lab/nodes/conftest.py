@@ -1,4 +1,4 @@
-"""A whole lab of each kind for the folder; the tests here meet real processes behind the API."""
+"""A whole lab for the folder; the tests here meet real processes behind the API."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from lab.kube_client import KubeClient
 from lab.layout import Layout
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.support.lab.control_plane import KINDS
+from tests.support.scene import REAL, SIMULATED
 
 
-@pytest.fixture(scope="package", params=KINDS)
+@pytest.fixture(scope="package", params=[SIMULATED, REAL])
 def lab_directory(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The directory of a running lab that tests share; what breaks its etcd takes a lab of its own."""
     directory = tmp_path_factory.mktemp(f"lab-{request.param}")

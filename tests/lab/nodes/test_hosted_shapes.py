@@ -86,7 +86,11 @@ async def test_a_lab_of_each_shape(options: LabOptions, kubernetes: str) -> None
 @pytest.mark.needs("minutes")
 @pytest.mark.parametrize(
     ("shape", "deleted"),
-    [("bitnami", False), ("k0smotron", True), pytest.param("kubermatic", False, marks=TIME)],
+    [
+        pytest.param("bitnami", False, marks=TIME),
+        ("k0smotron", True),
+        pytest.param("kubermatic", False, marks=TIME),
+    ],
 )
 async def test_an_image_that_joins_by_itself(shape: str, deleted: bool) -> None:
     """A member without data comes back as another one: after a restart, or as soon as its pod is deleted."""
@@ -108,7 +112,7 @@ async def test_an_image_that_joins_by_itself(shape: str, deleted: bool) -> None:
         assert (await lab.report()).judgement.lost_writes == 0
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_a_controller_keeps_stateful_set_and_budget_as_they_are() -> None:
     options = LabOptions(shape="kubermatic")
     async with running_lab(options) as lab, KubeClient.from_kubeconfig(lab.kubeconfig) as client:

@@ -34,7 +34,10 @@ CRASHES = [Fault("temporal-kill", LONG), Fault("api-kill", LONG), Fault("workers
 @pytest.mark.needs("time")
 @pytest.mark.needs("namespaces")
 async def test_faults_that_are_broken_off_are_lifted(tmp_path: Path) -> None:
-    async with running_system(LabOptions(), tmp_path) as system, asyncio.timeout(WITHIN * 2):
+    async with (
+        running_system(LabOptions(kubernetes="simulated"), tmp_path) as system,
+        asyncio.timeout(WITHIN * 2),
+    ):
         members = await system.lab.members()
         await break_off(system, FAULTS)
         await break_off(system, CRASHES)

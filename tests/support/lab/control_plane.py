@@ -24,6 +24,11 @@ from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.world import World
 
 KINDS = ["simulated", pytest.param("real", marks=pytest.mark.needs("kubernetes"))]
+COMPARED = [
+    pytest.param("simulated", marks=pytest.mark.needs("minutes")),
+    pytest.param("real", marks=pytest.mark.needs("kubernetes", "time")),
+]
+"""For tests of Kubernetes' own behaviour: the real row only confirms what the simulated row expects."""
 
 
 @pytest.fixture(scope="session")
