@@ -30,7 +30,10 @@ _CAUSES_IN_THE_DATA = (
     *(Cause.DIFFERENT_DATA, Cause.REMOVED),
 )
 _START_FLAGS = re.compile(r"--?(initial-cluster(-state)?[=\s]+\S+|force-new-cluster(=\S+)?)")
-_START_VARIABLES = ("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE", "ETCD_FORCE_NEW_CLUSTER")
+_START_VARIABLES = (
+    *("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE"),
+    *("ETCD_FORCE_NEW_CLUSTER", "ETCD_START_FROM_SNAPSHOT"),
+)
 
 
 async def check_rollout(state: PreflightState) -> None:

@@ -20,7 +20,7 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import pod_on, refused, said_of
 from tests.support.preflight_in_lab import looking
 from tests.support.scene import NAMESPACE, REAL, as_before, replaced, scene_of
-from tests.support.way_out import carry_out, commands_in
+from tests.support.way_out import carries_out, carry_out, commands_in
 
 pytestmark = [pytest.mark.needs("minutes", "namespaces")]
 FAILED = "kube-etcd-1"
@@ -158,6 +158,7 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kin
 
 
 @pytest.mark.needs("time", "kubectl")
+@carries_out("preflight.failed_member._one_at_a_time")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
     async with scene_of(LabOptions(members=5, shapes=("on-delete",)), tmp_path) as scene:
@@ -165,7 +166,7 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
             await scene.destroy(failed)
         refusal = await scene.result(await scene.start(failed_replica="kube-etcd-1"))
         assert "no data is lost" in refusal.reason
-        await as_written(scene, way_out(refusal.plan, "exactly one failed member"))
+        await carry_out(refusal.plan, "exactly one failed member", scene.lab.kubeconfig, tmp_path)
         for failed in ("kube-etcd-1", "kube-etcd-3"):
             refusal = await scene.result(await scene.start(failed_replica=failed))
             assert [check.name for check in refusal.plan.refusals] == ["--initial-cluster"], refusal.reason

@@ -5,14 +5,16 @@ import json
 import pytest
 
 from lab import fixture
+from lab.fixture.names import claim_of, node_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.headless_service import way_to_restore, widen_by_kubectl
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.settings import Settings
 from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.meddling import into_the_drain, let_it_drain
-from tests.support.other_objects import named
+from tests.support.other_objects import named, pod_on
 from tests.support.records import record
 from tests.support.scene import NAMESPACE, REAL, replaced, scene_of
 from tests.support.script import PINS
@@ -45,7 +47,7 @@ async def learner_without_a_pod(bench):
 
 
 async def as_it_is(bench):
-    """The survivors have started with the lab."""
+    """The lab is in this situation from its start."""
 
 
 async def flag_and_variable(bench):
@@ -150,6 +152,50 @@ async def template_that_no_pod_has(bench):
     await bench.edit(env=[{"name": "TRIED", "value": "second"}])
 
 
+async def unknown_option(bench):
+    await bench.edit(args=[*await bench.arguments(), "--no-such-option"])
+    await bench.recreate_failed_pod()
+
+
+async def node_is_cordoned(bench):
+    await bench.kubectl("cordon", node_of(bench.failed))
+
+
+async def node_is_tainted(bench):
+    await bench.kubectl("taint", "node", node_of(bench.failed), "maintenance=true:NoSchedule")
+
+
+async def pod_has_a_finalizer(bench):
+    await bench.admin.patch(
+        "pods", bench.failed, {"metadata": {"finalizers": ["example.com/backup"]}}, NAMESPACE
+    )
+
+
+async def scheduling_gate(bench):
+    await bench.edit({"schedulingGates": [{"name": "example.com/queue"}]})
+
+
+async def hook_with_an_unknown_script(bench):
+    await bench.edit(lifecycle={"preStop": {"exec": {"command": ["/opt/scripts/leave.sh"]}}})
+
+
+async def another_pod_on_the_volume(bench):
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_of(bench.failed)}}]
+    await bench.create(
+        "pods", pod_on(node_of(bench.failed), "backup", volumes=volumes, terminationGracePeriodSeconds=1)
+    )
+
+
+async def name_of_the_utility_pod_is_taken(bench):
+    name = f"{Settings().utility_name_prefix}-2"
+    await bench.create("pods", pod_on(node_of(bench.failed), name, terminationGracePeriodSeconds=1))
+
+
+async def claim_is_being_deleted(bench):
+    """The way out removes the member, so this is the last row."""
+    await bench.kubectl("delete", "pvc", claim_of(bench.failed), "--wait=false")
+
+
 QUICK = [
     Row("preflight.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
     Row("preflight.rollout._way_back", "no rollout", template_that_no_pod_has),
@@ -179,11 +225,25 @@ OTHERS = [
 ]
 SLOW = [
     Row(
+        "diagnosis.remedies._after_edit",
+        "cause of the failure",
+        unknown_option,
+        editor="/- --no-such-option/d",
+    ),
+    Row(
         "kubernetes.missing_pod.way_to_create",
         "every replica has a pod",
         pod_is_not_admitted,
         repair=admit_pods,
     ),
+    Row("preflight.node.find_node", "no cordon", node_is_cordoned),
+    Row("preflight.new_pod._way_onto", "scheduling of the new pod", node_is_tainted),
+    Row("preflight.new_pod._check_old_pod", "end of the old pod", pod_has_a_finalizer),
+    Row("preflight.new_pod._check_scheduler", "scheduler of the new pod", scheduling_gate),
+    Row("preflight.image_scripts._check_hooks", "preStop hook", hook_with_an_unknown_script),
+    Row("preflight.node._alone", "no other pod on the volume", another_pod_on_the_volume),
+    Row("preflight.node._utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
+    Row("preflight.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted),
 ]
 
 
@@ -248,6 +308,13 @@ async def test_each_way_out_for_options_in_a_config_map(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("options-in-config-map",))
     async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
         await play(bench, WITH_A_CONFIG_MAP)
+
+
+@pytest.mark.needs("time")
+async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kubernetes):
+    options = LabOptions(kubernetes=kubernetes, shapes=("network-disks",), spare_nodes=1)
+    async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
+        await play(bench, [Row("preflight.placement._report", "start elsewhere", as_it_is)])
 
 
 @pytest.mark.needs("time")
