@@ -17,7 +17,6 @@ from tests.support.scene import NAMESPACE, REAL, Scene, nothing_lost, scene_of
 from tests.support.waiting import until
 
 IN_CI = {
-    ("kamaji", "simulated"),
     ("kcp", "real"),
     ("bitnami", "simulated"),
     ("kubermatic", "simulated"),

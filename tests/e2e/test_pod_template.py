@@ -19,7 +19,7 @@ from tests.support.way_out import commands_in
 STRATEGIC = "application/strategic-merge-patch+json"
 
 
-@pytest.mark.needs("minutes", "kubectl", "etcd-3.5")
+@pytest.mark.needs("time", "kubectl", "etcd-3.5")
 async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_for(tmp_path: Path) -> None:
     """Only the new member has the probe, since no pod was restarted for it; what the wait says ends it.
 

@@ -33,7 +33,7 @@ async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) ->
     [
         pytest.param("3.4", marks=pytest.mark.needs("etcd-3.4", "minutes")),
         pytest.param("3.5", marks=pytest.mark.needs("etcd-3.5", "time")),
-        pytest.param("3.6", marks=pytest.mark.needs("etcd-3.6", "minutes")),
+        pytest.param("3.6", marks=pytest.mark.needs("etcd-3.6", "time")),
         pytest.param("3.7", marks=pytest.mark.needs("etcd-3.7", "time")),
     ],
 )

@@ -102,13 +102,13 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
     as_before(report)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 @pytest.mark.parametrize(
     ("where", "deleted"),
     [
         ({"node": NODE}, "node"),
-        pytest.param({}, "node", marks=pytest.mark.needs("time")),
-        pytest.param({"node": NODE}, "pods", marks=pytest.mark.needs("time")),
+        ({}, "node"),
+        ({"node": NODE}, "pods"),
     ],
     ids=["node", "all", "only the pods deleted"],
 )

@@ -15,6 +15,6 @@ __all__ = ["client", "kubelet", "pki", "world"]
 def control_plane(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki
 ) -> Iterator[ControlPlane]:
-    """A running control plane: the simulated one, and in `make test-full` the real one to compare it with."""
+    """A running control plane: in `make test-full`, the simulated one and the real one to compare it with."""
     with run_control_plane(request.param, tmp_path_factory.mktemp(request.param), pki) as started:
         yield started

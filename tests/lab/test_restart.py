@@ -16,8 +16,6 @@ from tests.support.lab.control_plane import COMPARED, make_control_plane
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.world import World, uid_of
 
-pytestmark = pytest.mark.needs("minutes")
-
 
 @pytest.fixture(params=COMPARED)
 async def control_plane(

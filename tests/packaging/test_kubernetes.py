@@ -169,7 +169,9 @@ def test_a_process_gets_the_worker_s_account_and_nothing_of_the_administrator(cl
 
 
 @pytest.mark.needs("kubectl", "minutes")
-@pytest.mark.parametrize("way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm"))])
+@pytest.mark.parametrize(
+    "way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm", "minutes"))]
+)
 def test_the_commands_install_a_worker_with_its_rights(cluster: AdminCluster, way: str) -> None:
     (commands,) = commands_of(way)
     cluster.run(commands)

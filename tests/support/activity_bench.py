@@ -1,6 +1,6 @@
 """Activities against an API server: the simulated one, and in `make test-full` the real one, too.
 
-In every run of CI, tests/lab holds the simulated one to what the real one does.
+In `make test-full`, tests/lab also holds the simulated one to what the real one does.
 """
 
 import asyncio

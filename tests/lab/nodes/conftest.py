@@ -14,10 +14,14 @@ from lab.kube_client import KubeClient
 from lab.layout import Layout
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.support.scene import REAL, SIMULATED
+
+KINDS = [
+    pytest.param("simulated", marks=pytest.mark.needs("minutes", "fallback")),
+    pytest.param("real", marks=pytest.mark.needs("minutes", "kubernetes")),
+]
 
 
-@pytest.fixture(scope="package", params=[SIMULATED, REAL])
+@pytest.fixture(scope="package", params=KINDS)
 def lab_directory(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The directory of a running lab that tests share; what breaks its etcd takes a lab of its own."""
     directory = tmp_path_factory.mktemp(f"lab-{request.param}")

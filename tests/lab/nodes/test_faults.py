@@ -43,7 +43,7 @@ async def pod(lab: LabClient, name: str) -> pods.Json:
     ("kind", "fault"),
     [
         pytest.param("simulated", "corrupt-wal", marks=TIME),
-        pytest.param("real", "corrupt-db", marks=REAL),
+        pytest.param("real", "corrupt-db", marks=[REAL, TIME]),
         pytest.param("simulated", "wipe", marks=TIME),
     ],
 )

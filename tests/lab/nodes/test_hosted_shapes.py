@@ -18,19 +18,11 @@ from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
 from tests.support.lab.remote_exec import execute
+from tests.support.scene import REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]
-IN_CI_SIMULATED = [
-    pytest.param("simulated", marks=pytest.mark.needs("minutes")),
-    pytest.param("real", marks=pytest.mark.needs("kubernetes", "time")),
-]
-TIME = pytest.mark.needs("time")
-REPLACED_IN_CI = {"kamaji", "kcp", "bitnami", "kubermatic"}
-"""A member of each, under the same traffic (tests/e2e/test_hosted_shapes.py)."""
-SHAPES = [
-    pytest.param(LabOptions(shape=name), marks=[TIME] if name in REPLACED_IN_CI else []) for name in hosted()
-]
+SHAPES = [LabOptions(shape=name) for name in hosted()]
 WITHOUT_SHELL = ("kamaji", "vcluster", "kcp", "karmada")
 
 
@@ -70,7 +62,8 @@ async def started(client: KubeClient, options: LabOptions, directory: Path) -> A
             await client.delete("persistentvolumeclaims", f"{shape.claim}-{pod}", NAMESPACE)
 
 
-@pytest.mark.parametrize("kubernetes", IN_CI_SIMULATED)
+@pytest.mark.needs("time")
+@pytest.mark.parametrize("kubernetes", ["simulated", REAL])
 @pytest.mark.parametrize("options", SHAPES, ids=lambda options: options.shape)
 async def test_a_lab_of_each_shape(options: LabOptions, kubernetes: str) -> None:
     async with running_lab(options.model_copy(update={"kubernetes": kubernetes})) as lab:
@@ -83,13 +76,13 @@ async def test_a_lab_of_each_shape(options: LabOptions, kubernetes: str) -> None
     assert report.judgement.lost_writes == report.judgement.survivor_restarts == 0
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 @pytest.mark.parametrize(
     ("shape", "deleted"),
     [
-        pytest.param("bitnami", False, marks=TIME),
+        ("bitnami", False),
         ("k0smotron", True),
-        pytest.param("kubermatic", False, marks=TIME),
+        ("kubermatic", False),
     ],
 )
 async def test_an_image_that_joins_by_itself(shape: str, deleted: bool) -> None:

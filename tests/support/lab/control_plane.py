@@ -25,10 +25,10 @@ from tests.support.lab.world import World
 
 KINDS = ["simulated", pytest.param("real", marks=pytest.mark.needs("kubernetes"))]
 COMPARED = [
-    pytest.param("simulated", marks=pytest.mark.needs("minutes")),
+    pytest.param("simulated", marks=pytest.mark.needs("time")),
     pytest.param("real", marks=pytest.mark.needs("kubernetes", "time")),
 ]
-"""For tests of Kubernetes' own behaviour: the real row only confirms what the simulated row expects."""
+"""For tests that run none of the product, and only compare the simulated control plane with the real one."""
 
 
 @pytest.fixture(scope="session")
