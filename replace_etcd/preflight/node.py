@@ -7,6 +7,7 @@ from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.nodes import deleted_node, node_is_ready, node_of_volume
 from replace_etcd.kubernetes.pod_template import NotFound, uses_claim
 from replace_etcd.kubernetes.scheduling import volume_fits
+from replace_etcd.kubernetes.utility_pod import RUN_LABEL
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.claims import check_claims, way_to_new_claim
@@ -134,7 +135,15 @@ async def _utility_pod(state: PreflightState) -> None:
     name = _utility_name(state)
     pods = await state.tools.cluster.find(POD, state.namespace)
     pod = next((each for each in pods if each["metadata"]["name"] == name), None)
-    if pod is not None and is_half_done(state) and uses_claim(pod, state.claim["metadata"]["name"]):
+    # The utility Pod of a run with --new-volume mounts no claim.
+    is_of_a_run = (
+        pod is not None and state.record is not None and RUN_LABEL in (pod["metadata"].get("labels") or {})
+    )
+    if (
+        pod is not None
+        and is_half_done(state)
+        and (is_of_a_run or uses_claim(pod, state.claim["metadata"]["name"]))
+    ):
         state.stray_utility_uid = pod["metadata"]["uid"]
         evidence = f"pod {name} was left by an earlier attempt; it is deleted and created again"
         state.findings.warn("utility Pod", evidence)

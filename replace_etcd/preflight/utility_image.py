@@ -38,7 +38,7 @@ def utility_image_pins(state: PreflightState) -> dict[str, Any]:
 def _user_of_image(state: PreflightState) -> int:
     """Return the user with which a survivor's etcd was started, if its kubelet reports it (from Kubernetes 1.33 on)."""
     for survivor in state.survivors:
-        for status in state.pods[survivor.pod]["status"].get("containerStatuses") or []:
+        for status in (state.pods[survivor.pod].get("status") or {}).get("containerStatuses") or []:
             if status["name"] == state.container and "linux" in status.get("user", {}):
                 return int(status["user"]["linux"]["uid"])
     return ROOT

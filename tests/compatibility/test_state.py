@@ -112,8 +112,6 @@ async def finish(system, names):
     """Another replacement of each user cluster takes over what one has left."""
 
     async def replace(name):
-        if name == "uc-volume-to-leave":  # the preflight refuses, with this as the way out
-            await system.kubernetes.delete("pods", "etcd-utility-1", name)
         run = await system.client.start_workflow(
             "ReplaceEtcdReplica", request_for(name), id=f"replace-etcd.{name}", task_queue="replace-etcd"
         )

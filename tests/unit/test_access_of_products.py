@@ -119,7 +119,7 @@ def test_without_env_a_variable_that_says_something_else_is_in_the_way() -> None
     assert bare(**SAME, ETCDCTL_ENDPOINTS="https://etcd:2379").clear == ["ETCDCTL_ENDPOINTS"]
     found = KARMADA | {"env": [POD_NAME | {"name": "ETCDCTL_ENDPOINTS"}]}
     assert without_env(accesses(found, Settings(), "space")[0], found).clear == ["ETCDCTL_ENDPOINTS"]
-    assert "take the variables ETCDCTL_* out" in way_out(['exec: "env": executable file not found in $PATH'])
+    assert "must not be restarted" in way_out(['exec: "env": executable file not found in $PATH'])
 
 
 def test_without_env_a_shell_clears_what_is_in_the_way() -> None:

@@ -21,10 +21,7 @@ BUILDERS = (
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )
 NOT_CARRIED_OUT = {
-    "diagnosis.remedies.way_out_of": "deletes a pod that is cut off from its peers",
     "preflight.failed_member._has_peer_url": "its command has a placeholder for the URL",
-    "preflight.failed_member._nothing_to_replace": "needs a member that recovers during an interrupted run",
-    "preflight.image_scripts._set": "needs an image with scripts of its own",
     "preflight.survivors.check_statuses": "needs a learner with a pod beside the failed member",
 }
 """Ways out that no test carries out yet. Entries only leave this list."""
