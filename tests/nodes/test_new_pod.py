@@ -1,0 +1,290 @@
+"""What would keep the new member from starting is refused before the removal, and each way out is carried out."""
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import pytest
+import pytest_asyncio
+
+from lab import judge
+from lab.fixture.names import NAMESPACE, claim_of, node_of
+from lab.fixture.user_cluster import IMAGE
+from lab.real_nodes.models import Image, Reset
+from tests.nodes.stage import CONTAINER, FAILED, eventually, setting
+from tests.support.faults.observations import sightings
+from tests.support.way_out import carries_out, paste
+
+pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+
+NODE = node_of(FAILED)
+SPEC = "/spec/template/spec"
+ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
+STATE = "ETCD_INITIAL_CLUSTER_STATE"
+
+
+async def run(stage, **fields):
+    return await stage.scene.result(await stage.scene.start(**fields))
+
+
+async def refusal(stage, name, words, **fields):
+    """Plan until the check refuses with these words: admission and controllers follow a change with a delay."""
+    seen = []
+
+    async def found():
+        seen[:] = (await run(stage, **{"dry_run": True, **fields})).plan.refusals
+        return next((check for check in seen if check.name == name and words in check.evidence), None)
+
+    try:
+        return await eventually(found, f"{name!r} to refuse with {words!r}")
+    except AssertionError as error:
+        raise AssertionError(f"{error}; refusals: {seen}") from None
+
+
+async def until_accepted(stage, **fields):
+    seen = []
+
+    async def accepted():
+        seen[:] = (await run(stage, dry_run=True, **fields)).plan.refusals
+        return not seen
+
+    try:
+        await eventually(accepted, "a plan without refusals")
+    except AssertionError as error:
+        raise AssertionError(f"{error}; refusals: {seen}") from None
+
+
+async def carry_out(stage, check):
+    await paste(check.commands, stage.lab.kubeconfig, stage.directory)
+
+
+async def begin(stage, cluster=None):
+    await stage.reset(cluster)
+    await stage.lab.start_traffic()
+
+
+async def assert_replaced(stage):
+    result = await run(stage)
+    assert result.outcome == "replaced", (result.reason, result.plan.refusals)
+    await stage.lab.stop_traffic()
+    evidence = await stage.lab.evidence()
+    assert len(evidence.read) == 3
+    assert evidence.acknowledged
+    assert not judge.lost_anywhere(evidence.acknowledged, evidence.read)
+    assert not judge.restarts(sightings(evidence), FAILED)
+    return result
+
+
+def kubectl(*lines):
+    async def change(stage):
+        for line in lines:
+            await stage.kubectl(*line.split())
+
+    return change
+
+
+def template(path, value):
+    """Return the change of the template, and the change that undoes it."""
+    return (
+        lambda stage: stage.patch([ON_DELETE, setting(path, value)]),
+        lambda stage: stage.patch([{"op": "remove", "path": path}]),
+    )
+
+
+def neighbour(**spec):
+    """Return the creation of a pod on the failed member's node, and its deletion."""
+    container = {"name": "sleep", "image": IMAGE, "command": ["sleep", "3600"]}
+    pod = {"metadata": {"name": "neighbour"}, "spec": {"nodeName": NODE, "containers": [container], **spec}}
+    return (lambda stage: stage.kube.create("pods", pod, NAMESPACE)), kubectl("delete pod neighbour --now")
+
+
+@dataclass
+class Obstacle:
+    check: str
+    words: str
+    produce: Callable
+    repair: Callable | None = None
+    """What a person does where the way out has no commands."""
+
+
+SCHEDULING, ADMISSION = "scheduling of the new pod", "admission of the new pod"
+NO_ETCD = [{"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "kube-etcd"}}}]
+FINALIZER = json.dumps({"metadata": {"finalizers": ["example.com/backup"]}}, separators=(",", ":"))
+SECURITY = "label --overwrite namespace user-cluster-1 pod-security.kubernetes.io/enforce"
+OBSTACLES = {
+    "taint": Obstacle(
+        SCHEDULING, "maintenance=true:NoSchedule", kubectl(f"taint node {NODE} maintenance=true:NoSchedule")
+    ),
+    "finalizer": Obstacle(
+        "end of the old pod", "example.com/backup", kubectl(f"patch pod {FAILED} -p {FINALIZER}")
+    ),
+    "anti-affinity-of-another-pod": Obstacle(
+        SCHEDULING,
+        "user-cluster-1/neighbour runs in",
+        *neighbour(affinity={"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": NO_ETCD}}),
+    ),
+    "pod-security": Obstacle(
+        ADMISSION, "violates PodSecurity", kubectl(f"{SECURITY}=restricted"), kubectl(f"{SECURITY}-")
+    ),
+    "lowered-quota": Obstacle(
+        ADMISSION,
+        "exceeded quota: few",
+        kubectl("create quota few --hard=pods=2"),
+        kubectl("delete quota few"),
+    ),
+    "priority-class": Obstacle(ADMISSION, "no PriorityClass", *template(f"{SPEC}/priorityClassName", "gone")),
+    "requests": Obstacle(
+        SCHEDULING, "Insufficient cpu", *template(f"{CONTAINER}/resources", {"requests": {"cpu": "500"}})
+    ),
+    "scheduling-gate": Obstacle(
+        "scheduler of the new pod",
+        "example.com/queue",
+        template(f"{SPEC}/schedulingGates", [{"name": "example.com/queue"}])[0],
+    ),
+    "secret": Obstacle(
+        "Secrets and ConfigMaps of the new pod",
+        "Secret gone does not exist",
+        *template(f"{CONTAINER}/envFrom", [{"secretRef": {"name": "gone"}}]),
+    ),
+    "node-selector": Obstacle(SCHEDULING, "lacks disk=ssd", template(f"{SPEC}/nodeSelector/disk", "ssd")[0]),
+}
+
+
+class TestOneDamagedMember:
+    """Each obstacle is removed again, so one user cluster serves them all."""
+
+    @pytest_asyncio.fixture(scope="class", loop_scope="module", autouse=True)
+    @classmethod
+    async def damaged(cls, stage):
+        await begin(stage)
+        await stage.damage()
+
+    @pytest.mark.parametrize("name", OBSTACLES)
+    async def test_an_obstacle_is_refused_until_it_is_removed(self, stage, name):
+        obstacle = OBSTACLES[name]
+        await obstacle.produce(stage)
+        check = await refusal(stage, obstacle.check, obstacle.words)
+        await (obstacle.repair(stage) if obstacle.repair else carry_out(stage, check))
+        await until_accepted(stage)
+
+    async def test_a_full_quota_has_room_for_the_pod_that_takes_the_old_one_s_place(self, stage):
+        count = len(await stage.kube.list("pods", NAMESPACE))
+        await stage.kubectl("create", "quota", "full", f"--hard=pods={count}")
+        await refusal(stage, "admission of the utility Pod", "exceeded quota: full")
+        checks = {check.name: check for check in (await run(stage, dry_run=True)).plan.checks}
+        assert checks[ADMISSION].verdict == "ok"
+        await stage.kubectl("delete", "quota", "full")
+
+
+async def test_a_terminating_claim_is_left_only_after_its_member_is_removed(stage):
+    await begin(stage)
+    await stage.damage()
+    old, volume = await stage.member_id(), await stage.volume()
+    await stage.kubectl("delete", "persistentvolumeclaim", claim_of(FAILED), "--wait=false")
+    await carry_out(stage, await refusal(stage, "volume of the new pod", "is being deleted"))
+    assert old not in await stage.etcdctl("member", "list")
+    await stage.until_waiting("CrashLoopBackOff")
+    assert await stage.volume() == volume
+    await assert_replaced(stage)
+
+
+async def test_an_image_that_is_always_pulled_is_tried_before_anything_changes(stage):
+    sidecar = {"name": "sidecar", "image": IMAGE, "command": ["sleep", "3600"], "imagePullPolicy": "Always"}
+    await begin(stage, Reset(patch=[setting(f"{SPEC}/containers/-", sidecar)]))
+    await stage.damage()
+    await stage.lab.withdraw_image(IMAGE)
+    planned = await run(stage, dry_run=True)
+    assert planned.outcome == "planned", planned.plan.refusals
+    assert any("is pulled for each start" in check.evidence for check in planned.plan.checks)
+    await refusal(stage, "start of the new pod", f"container sidecar ({IMAGE})", dry_run=False)
+    await stage.lab.publish_image(Image(name=IMAGE, etcd=stage.etcd))
+    result = await assert_replaced(stage)
+    assert any("a trial Pod has started" in check.evidence for check in result.plan.checks)
+    assert await stage.kube.list("pods", NAMESPACE, labelSelector="replace-etcd/trial") == []
+
+
+def chart(image, *, state_in_config_map=False):
+    """An etcd with the variables of bitnami's charts before 2025, and the state `new`."""
+    peer = "http://$(ETCD_NAME).vault:2380"
+    variables = {
+        "ETCD_ON_K8S": "yes",
+        "ETCD_DATA_DIR": "/disk/db",
+        "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
+        "ETCD_ADVERTISE_CLIENT_URLS": "http://$(ETCD_NAME).vault:2379",
+        "ETCD_LISTEN_PEER_URLS": "http://0.0.0.0:2380",
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
+        "ETCD_INITIAL_CLUSTER": ",".join(f"vault-{n}=http://vault-{n}.vault:2380" for n in range(3)),
+    } | ({} if state_in_config_map else {STATE: "new"})
+    container = {
+        "name": "etcd",
+        "image": image,
+        "envFrom": [{"configMapRef": {"name": "vault"}}] if state_in_config_map else [],
+        "env": [
+            {"name": "ETCD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            *({"name": name, "value": value} for name, value in variables.items()),
+        ],
+        "volumeMounts": [{"name": "disk", "mountPath": "/disk"}],
+    }
+    labels = {"app": "vault"}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    service = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": labels}
+    stateful_set = {
+        "serviceName": "vault",
+        "replicas": 3,
+        "podManagementPolicy": "Parallel",
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+        "volumeClaimTemplates": [{"metadata": {"name": "disk"}, "spec": claim}],
+    }
+    named = {"metadata": {"name": "vault"}}
+    return [
+        {"apiVersion": "v1", "kind": "ConfigMap", **named, "data": {STATE: "new"}},
+        {"apiVersion": "v1", "kind": "Service", **named, "spec": service},
+        {"apiVersion": "apps/v1", "kind": "StatefulSet", **named, "spec": stateful_set},
+    ]
+
+
+ADDS_ONLY_IF_EXISTING = """#!/bin/bash
+set -e
+if [ ! -d "$ETCD_DATA_DIR/member" ] && [ "$ETCD_INITIAL_CLUSTER_STATE" = existing ]; then
+  etcdctl --endpoints=http://vault-0.vault:2379 member add "$ETCD_NAME" --peer-urls="$ETCD_INITIAL_ADVERTISE_PEER_URLS"
+fi
+exec etcd
+"""
+
+
+@carries_out("preflight.image_scripts._set")
+@pytest.mark.parametrize("kind", ["plain", "state-in-config-map", "entrypoint-adds"])
+async def test_a_chart_with_the_state_new_keeps_its_member(stage, kind):
+    await stage.reset()
+    image, entrypoint, script = (
+        IMAGE,
+        "/opt/bitnami/scripts/etcd/entrypoint.sh",
+        stage.directory / "entrypoint",
+    )
+    if kind == "entrypoint-adds":
+        image = "charts.example/etcd:old"
+        script.write_text(ADDS_ONLY_IF_EXISTING)
+        script.chmod(0o755)
+        built = Image(name=image, etcd=stage.etcd, files={entrypoint: script}, entrypoint=[entrypoint])
+        await stage.lab.publish_image(built)
+    await stage.apply(chart(image, state_in_config_map=kind == "state-in-config-map"), "vault")
+
+    def etcdctl(pod, *words):
+        return stage.kubectl("exec", "--namespace=vault", pod, "--", "etcdctl", *words)
+
+    for pod in ("vault-0", "vault-1", "vault-2"):
+        await eventually(lambda pod=pod: etcdctl(pod, "put", "key", "kept"), f"a write through {pod}")
+    await stage.lab.destroy_other(
+        "vault", "vault-1", container="etcd", directory="/disk/db", fault="corrupt-wal"
+    )
+    await stage.until_waiting("CrashLoopBackOff", "vault-1", "vault")
+    survivors = [(await stage.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")]
+    if kind == "entrypoint-adds":
+        check = await refusal(stage, "scripts of the image", f"{STATE}=existing", user_cluster="vault")
+        await carry_out(stage, check)
+    result = await run(stage, user_cluster="vault")
+    assert result.outcome == "replaced", (result.reason, result.plan.refusals)
+    assert result.plan.pins.joins_by_itself is (kind == "entrypoint-adds")
+    assert "kept" in await etcdctl("vault-1", "get", "key", "--consistency=s")
+    assert survivors == [(await stage.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")]
