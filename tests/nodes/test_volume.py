@@ -2,11 +2,12 @@
 
 import pytest
 
+from lab.binaries import etcd_folder
 from lab.fixture.names import NAMESPACE
-from lab.real_nodes.models import Reset
+from lab.real_nodes.models import Image, Reset
 from tests.nodes import causes
 from tests.nodes.situation import LIMITS, Played, Situation, broken_promises, produce
-from tests.nodes.stage import CONTAINER, FAILED, eventually, setting
+from tests.nodes.stage import CONTAINER, FAILED, etcd_of, eventually, setting
 
 pytestmark = [pytest.mark.needs("real nodes"), pytest.mark.asyncio(loop_scope="module")]
 
@@ -20,6 +21,15 @@ async def tiny_volume(stage):
     async with stage.without_pod():
         await stage.on_volume("rm -f member/wal/*.tmp")
         await stage.shrink_volume(size="110M")
+    await stage.until_waiting("CrashLoopBackOff")
+
+
+async def full_and_intact(stage):
+    """The data is intact, and etcd cannot write because of other files."""
+    async with stage.without_pod():
+        await stage.on_volume("rm -f member/wal/*.tmp")
+        await stage.shrink_volume()
+        await stage.fill_volume()
     await stage.until_waiting("CrashLoopBackOff")
 
 
@@ -67,6 +77,7 @@ async def no_room_for_another_pod(stage):
 
 SITUATIONS = [
     Situation("full", causes.volume_is_full, "replaced", says=("backup-1.db (",)),
+    Situation("full-and-intact", full_and_intact, "refused", says=("its volume is full", "backup-1.db (")),
     Situation("tiny", tiny_volume, "refused", says=("the new member needs",)),
     Situation("immutable-file", immutable_file, "refused", says=("backup.db': Operation not permitted",)),
     Situation(
@@ -135,3 +146,42 @@ async def test_without_approval_the_utility_pod_stops_the_run_before_the_evictio
     await judge(stage, situation, before, result)
     assert "Operation not permitted" in result.reason
     assert "evict_failed_pod" not in [step.name for step in result.steps]
+
+
+async def unknown_error(stage):
+    """A file has taken the place of a directory, and etcd ends with a message that names no known cause."""
+    async with stage.without_pod():
+        await stage.on_volume("mv member/snap snap; touch member/snap")
+    await stage.until_waiting("CrashLoopBackOff")
+
+
+DISTROLESS = "quay.io/coreos/etcd:v3"
+WITHOUT_SHELL = Reset(
+    patch=[setting(f"{CONTAINER}/image", DISTROLESS)],
+    images=[Image(name=DISTROLESS, tools="none", etcd=etcd_folder(etcd_of()))],
+)
+
+
+@pytest.mark.parametrize(
+    "situation",
+    [
+        Situation("with-a-shell", unknown_error, "replaced").parameter(),
+        Situation("distroless", unknown_error, "replaced", cluster=WITHOUT_SHELL).parameter(),
+    ],
+)
+async def test_old_data_is_kept_until_the_new_member_is_verified(stage, situation):
+    await produce(stage, situation)
+    old = f".replace-etcd-old-{await stage.member_id()}"
+    before = await stage.lab.evidence()
+    handle = await stage.scene.start(limits=LIMITS)
+
+    async def has_wiped():
+        progress = await stage.scene.progress(handle)
+        return progress.outcome or any(step.name == "clean_data_directory" for step in progress.steps)
+
+    assert await eventually(has_wiped, "the wipe") is True
+    assert {"member", "snap"} <= set((await stage.on_volume(f"ls {old}")).split())
+    result = await stage.scene.result(handle)
+    await judge(stage, situation, before, result)
+    assert old in "\n".join(result.plan.actions)
+    assert (result.left, await stage.on_volume("ls -A")) == ([], "member\n")

@@ -7,14 +7,19 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import NotSent, NotStarted
+from replace_etcd.errors import CommandFailed, NotSent, NotStarted
 from replace_etcd.etcd import client_pod, removal
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client_pod import client_pod_name
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Survivor, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.client_pod import check_client_secret, endpoint_of_each, plan_client_pod
+from replace_etcd.preflight.client_pod import (
+    check_client_secret,
+    choose_client_endpoint,
+    endpoint_of_each,
+    plan_client_pod,
+)
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.survivors import may_administer
 from replace_etcd.record.by_hand import instructions
@@ -258,3 +263,21 @@ def test_where_only_root_may_administer_etcd_its_pod_runs_every_command(phase: P
     assert "\nif " not in words[words.index("# 3.") : words.index("# 4.")], (
         "one that is not Ready is replaced"
     )
+
+
+async def test_a_client_url_that_does_not_answer_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def status(_self, _place, pod, *, endpoint, seconds):
+        assert pod not in endpoint, "a member's own name may resolve in its own pod only"
+        if endpoint.endswith(":2369"):
+            raise CommandFailed("etcdctl endpoint status", 1, "connection refused")
+
+    monkeypatch.setattr(Survivors, "status", status)
+    state = PreflightState(
+        Cluster().tools, ReplacementRequest(user_cluster="db"), Findings(), client_secret="root"
+    )
+    state.survivors = [
+        each.model_copy(update={"client_urls": [f"https://{each.pod}.db:{port}" for port in (2369, 2379)]})
+        for each in PINS.survivors
+    ]
+    await choose_client_endpoint(state)
+    assert state.client_endpoint == "https://{pod}.db:2379"
