@@ -181,10 +181,6 @@ async def scheduling_gate(bench):
     await bench.edit({"schedulingGates": [{"name": "example.com/queue"}]})
 
 
-async def hook_with_an_unknown_script(bench):
-    await bench.edit(lifecycle={"preStop": {"exec": {"command": ["/opt/scripts/leave.sh"]}}})
-
-
 async def another_pod_on_the_volume(bench):
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_of(bench.failed)}}]
     await bench.create(
@@ -247,7 +243,6 @@ SLOW = [
     Row("preflight.new_pod._way_onto", "scheduling of the new pod", node_is_tainted),
     Row("preflight.new_pod._check_old_pod", "end of the old pod", pod_has_a_finalizer),
     Row("preflight.new_pod._check_scheduler", "scheduler of the new pod", scheduling_gate),
-    Row("preflight.image_scripts._check_hooks", "preStop hook", hook_with_an_unknown_script),
     Row("preflight.node._alone", "no other pod on the volume", another_pod_on_the_volume),
     Row("preflight.node._utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
     Row("preflight.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted),

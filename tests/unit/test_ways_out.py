@@ -21,6 +21,7 @@ BUILDERS = (
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )
 NOT_CARRIED_OUT = {
+    "preflight.image_scripts._check_hooks": "needs an image with a preStop script",
     "preflight.failed_member._has_peer_url": "its command has a placeholder for the URL",
     "preflight.survivors.check_statuses": "needs a learner with a pod beside the failed member",
 }
