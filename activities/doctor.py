@@ -10,7 +10,7 @@ from replace_etcd.kubernetes.config_maps import read_config_maps
 from replace_etcd.kubernetes.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.flag_in_config_map import copy_name, find_flag_anywhere
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.hosted_etcd import container_name, is_of_runbook
+from replace_etcd.kubernetes.hosted_etcd import container_name, is_of_runbook, read_etcd
 from replace_etcd.kubernetes.pod_template import NotFound, container_index
 from replace_etcd.models.diagnosis import Diagnosed, DiagnosisRequest
 from replace_etcd.preflight.budget import find_budget
@@ -148,8 +148,10 @@ class DoctorActivities:
             name,
             first_pod=f"{stateful_set['metadata']['name']}-0",
         )
-        flag = find_flag_anywhere(template, name, config_maps, copy_name(self._tools.settings))
         where = f"StatefulSet {stateful_set['metadata']['name']}, container {name}"
+        if (etcd := read_etcd(stateful_set, config_maps)) and etcd.joins_by_itself:
+            return f"{where}: {image}, which adds a new member by itself"
+        flag = find_flag_anywhere(template, name, config_maps, copy_name(self._tools.settings))
         return f"{where}: {image}, {flag.original}"
 
 

@@ -19,6 +19,7 @@ from replace_etcd.etcd.survivors import Survivors, output_of
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.cordon import release_node
 from replace_etcd.kubernetes.pod_template import is_ready
+from replace_etcd.kubernetes.scheduling import obstacles
 from replace_etcd.kubernetes.stateful_set import (
     flag_in_pod,
     flag_of,
@@ -188,20 +189,25 @@ class RestartActivities:
             )
 
     async def _wait_for_node(self, pod: Object) -> Object | None:
-        """A pod that is deleted while its node is cordoned does not come back, and its voter would be missing."""
-        name = pod["spec"].get("nodeName")
+        """A pod that is deleted while its node is cordoned or tainted does not come back, and its voter is missing."""
+        name, own = pod["spec"].get("nodeName"), pod["metadata"]["name"]
         if name is None:
-            raise NotYet(f"pod {pod['metadata']['name']} has no node yet")
-        report_progress(
-            f"waiting until {name} is schedulable: pod {pod['metadata']['name']} is restarted there"
-        )
-        return await self._tools.cluster.wait_for(
-            NODE,
-            name,
-            None,
-            lambda node: node is None or not node["spec"].get("unschedulable"),
-            seconds=SCHEDULABLE_SECONDS,
-        )
+            raise NotYet(f"pod {own} has no node yet")
+        report_progress(f"waiting until {name} is schedulable: pod {own} is restarted there")
+        found: list[str] = []
+
+        def takes_pod(node: Object | None) -> bool:
+            found[:] = obstacles(pod, node, None, set()) if node else []
+            return not found
+
+        try:
+            return await self._tools.cluster.wait_for(
+                NODE, name, None, takes_pod, seconds=SCHEDULABLE_SECONDS
+            )
+        except NotYet as error:
+            raise NotYet(
+                f"pod {own} is not restarted, because {', '.join(found)} would keep it off {name}"
+            ) from error
 
     async def _move_leadership_away(
         self, pins: Pins, attempt: Attempt, name: str, voters: dict[str, MemberStatus]

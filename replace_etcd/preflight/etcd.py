@@ -20,6 +20,7 @@ from replace_etcd.preflight.cause import check_cause, refuse_if_no_member_is_the
 from replace_etcd.preflight.certificates import check_certificates
 from replace_etcd.preflight.examination import Examination, Patience, examine
 from replace_etcd.preflight.failed_member import find_failed_member, listing
+from replace_etcd.preflight.joining import check_member_names
 from replace_etcd.preflight.membership import check_initial_cluster
 from replace_etcd.preflight.missing_pods import refuse_missing_pods, wait_for_missing_pods
 from replace_etcd.preflight.new_volume import is_volume_lost
@@ -75,6 +76,7 @@ async def check_etcd(state: PreflightState) -> None:
     refuse_if_no_member_is_the_cause(state)
     state.volume_is_lost = await is_volume_lost(state, health.silent)
     if not find_failed_member(state, health):
+        check_member_names(state)
         return
     check_initial_cluster(state)
     if not state.is_removed:

@@ -1,11 +1,10 @@
 """Preflight: which member has failed, and which pod is its own."""
 
-from replace_etcd.etcd.etcdctl import is_address, reachable_urls
+from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member, Survivor
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.membership import (
-    belongs_to,
     command_for_people,
     refuse_members_without_pod,
     without_a_pod,

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.config_maps import ORIGIN
 from replace_etcd.kubernetes.patches import replaced, tested
@@ -14,11 +15,6 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
 
 _VARIABLE = "ETCD_INITIAL_CLUSTER"
-
-
-def belongs_to(member: Member, pod: str) -> bool:
-    """Whether a member has the pod's name, or a peer URL with it."""
-    return pod in (member.name, *(_host(url) for url in member.peer_urls))
 
 
 def without_a_pod(failed: list[Member], silent: Iterable[str]) -> list[Member]:

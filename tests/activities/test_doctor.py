@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import copy
 from pathlib import Path
 
 import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.doctor import DoctorActivities
-from replace_etcd.cluster import AdminCluster
+from replace_etcd.cluster import STATEFUL_SET, AdminCluster
 from replace_etcd.models.diagnosis import Diagnosed, DiagnosisRequest
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.settings import Settings
@@ -16,6 +17,7 @@ from replace_etcd.toolbox import Toolbox
 from tests.support.activity_bench import IDENTITY, Bench
 from tests.support.lab.world import World
 from tests.support.limited_worker import worker
+from tests.support.stateful_sets import BITNAMI
 
 __all__ = ["worker"]
 
@@ -77,6 +79,21 @@ async def test_the_only_etcd_is_found_under_other_names(bench: Bench, world: Wor
     seen = await diagnosed(bench, bench.cluster, world.namespace, **{setting: "other"})
     assert seen["etcd"].verdict is Verdict.OK
     assert seen["etcd"].evidence.startswith("StatefulSet kube-etcd, container kube-etcd: etcd, ")
+
+
+async def test_an_image_that_adds_its_member_needs_no_flag(bench: Bench, world: World) -> None:
+    made = copy.deepcopy(BITNAMI)
+    made["metadata"]["namespace"] = "default"
+    made["spec"]["replicas"] = 0
+    created = await bench.cluster.create(STATEFUL_SET, made, "default")
+    try:
+        seen = await diagnosed(bench, bench.cluster, "default")
+    finally:
+        await bench.cluster.delete(
+            STATEFUL_SET, made["metadata"]["name"], "default", uid=created["metadata"]["uid"]
+        )
+    assert seen["etcd"].verdict is Verdict.OK
+    assert "adds a new member by itself" in seen["etcd"].evidence
 
 
 async def test_a_namespace_without_etcd_is_named(bench: Bench, world: World) -> None:

@@ -190,7 +190,8 @@ async def test_a_pod_that_cannot_be_created_is_what_a_hold_names(tmp_path, kuber
         KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
     ):
         await scene.destroy(FAILED)
-        others = f"object.metadata.name != '{FAILED}'"
+        # A policy that a dry run of the StatefulSet's pod does not meet, so that the preflight cannot refuse.
+        others = f"object.metadata.name != '{FAILED}' || (request.dryRun && has(object.metadata.labels))"
         await deny(admin, "tonight", "CREATE", "pods", but=others, message=message)
         await until_said(scene.cluster, message)
         handle = await scene.start(limits={"rejoin": "PT5S"})
