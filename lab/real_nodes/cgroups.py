@@ -79,8 +79,7 @@ def remove_abandoned() -> None:
             for cgroup in hierarchy.parent.glob(f"{PREFIX}*"):
                 # Locked: its lab is running. Busy: its processes are still ending, and a later call removes it.
                 with suppress(OSError), _locked(cgroup, fcntl.LOCK_NB):
-                    for directory, _, _ in os.walk(cgroup, topdown=False):
-                        os.rmdir(directory)
+                    _remove(cgroup)
 
 
 @contextmanager
@@ -98,6 +97,12 @@ class NodeCgroups:
     """The cgroups of one node, one in each hierarchy; the node sees them as its root."""
 
     roots: tuple[Path, ...]
+
+    def create(self) -> None:
+        """Create them anew, as a boot does: the kubelet would wait seconds for each container of a stale cgroup."""
+        for root in self.roots:
+            _remove(root)
+            (_create(root) / SYSTEM).mkdir()
 
     def joining(self) -> list[str]:
         """Return the words that make the command after them start in the node's cgroups."""
@@ -142,17 +147,19 @@ class LabCgroups:
             if is_unified():
                 delegate(root)
 
-    def add_node(self, name: str) -> NodeCgroups:
-        """Create the cgroups of a node."""
-        roots = tuple(_create(root / name) for root in self._roots)
-        for root in roots:
-            (root / SYSTEM).mkdir()
-        return NodeCgroups(roots)
+    def of_node(self, name: str) -> NodeCgroups:
+        """The cgroups that a node creates when it boots."""
+        return NodeCgroups(tuple(root / name for root in self._roots))
 
     def remove(self) -> None:
         """Remove the lab's cgroups, after the end of their processes."""
         self._locks.close()
         remove_abandoned()
+
+
+def _remove(cgroup: Path) -> None:
+    for directory, _, _ in os.walk(cgroup, topdown=False):
+        os.rmdir(directory)
 
 
 def _create(cgroup: Path) -> Path:

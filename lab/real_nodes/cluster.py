@@ -54,7 +54,7 @@ class RealNodes:
         """Boot every node; all are Ready when this returns."""
         self._cgroups.create()
         for number, name in enumerate(self._names, start=1):
-            disk, cgroups = self._data / "nodes" / name, self._cgroups.add_node(name)
+            disk, cgroups = self._data / "nodes" / name, self._cgroups.of_node(name)
             node = self.agents[name] = RealNode(number, len(self._names), disk, cgroups)
             node.install(pki, self._server, node_folder(), self.registry.hosts)
         self._following = [
@@ -145,6 +145,7 @@ class RealNodes:
             return is_ready(await client.find("nodes", node.name) or {})
 
         await until(ready)
+        await node.start()  # kube-proxy ends by design if its Node appears late, and counts on a restart
         found = (await client.get("nodes", node.name))["metadata"]
         metadata: Json = {
             part: {key: None for key in found.get(part, {}) if "kubernetes.io/" not in key}

@@ -102,8 +102,8 @@ class RealNode:
         return [] if self.off else running_containers(self.path("/run"))
 
     def check(self) -> None:
-        """Raise an error with the end of its log if a program of the node has ended."""
-        for component in self._components.values():
+        """Raise an error with the end of its log if containerd or the kubelet has ended."""
+        for component in (self._components["containerd"], self._components["kubelet"]):
             if not component.running:
                 raise commands.CommandFailed(
                     f"{component.name} of {self.name} has ended:\n{component.last_words()}"
@@ -120,6 +120,7 @@ class RealNode:
             shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
 
     async def _boot(self) -> None:
+        self._cgroups.create()
         shutil.rmtree(self.path("/run"))
         self.path("/run").mkdir()
         words = map(str, (self.name, self.disk, *self._cgroups.roots))
