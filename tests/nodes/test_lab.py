@@ -1,0 +1,131 @@
+"""The lab's real nodes do what the situations rely on."""
+
+import pytest
+
+from lab.fixture.hosted import hosted
+from lab.fixture.names import NAMESPACE
+from lab.fixture.user_cluster import IMAGE
+from lab.observe import is_ready
+from lab.real_nodes.models import Image, Reset
+from tests.e2e.judged import judged
+from tests.nodes.stage import FAILED, etcd_of, eventually
+from tests.support.lab.kubectl import KubectlError
+from tests.support.scene import replaced
+
+pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+
+CHART = """
+apiVersion: v1
+kind: Service
+metadata: {name: store}
+spec: {selector: {app: store}, ports: [{port: 80, targetPort: 2379}]}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: store}
+spec:
+  serviceName: store
+  selector: {matchLabels: {app: store}}
+  template:
+    metadata: {labels: {app: store}}
+    spec:
+      containers:
+      - name: etcd
+        image: charts.example/etcd:1
+        command: [etcd, --data-dir=/data/db, "--listen-client-urls=http://0.0.0.0:2379",
+                  "--advertise-client-urls=http://store:80"]
+        readinessProbe: {httpGet: {path: /health, port: 2379}, periodSeconds: 1}
+        volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
+
+
+async def run_pod(stage, name, image, *command, **container):
+    spec = {"containers": [{"name": name, "image": image, "command": command, **container}]}
+    await stage.kube.create("pods", {"metadata": {"name": name}, "spec": spec}, NAMESPACE)
+
+
+async def until_healthy(stage, *expected):
+    async def as_expected():
+        return [member.healthy for member in (await stage.lab.status()).members] == list(expected)
+
+    await eventually(as_expected, f"the members' health to be {expected}")
+
+
+async def test_the_judge_of_the_end_to_end_tests_accepts_a_replacement(stage):
+    await stage.reset()
+    async with judged(stage.lab, stage.scene.client):
+        await stage.scene.destroy()
+        result = await stage.scene.result(await stage.scene.start())
+    replaced(result, await stage.lab.report())
+
+
+async def test_a_chart_gets_its_image_a_volume_and_a_cluster_ip_and_can_be_damaged(stage):
+    image = Image(name="charts.example/etcd:1", tools="none", etcd=stage.etcd)
+    await stage.reset(Reset(images=[image]))
+    await stage.apply(CHART, "chart")
+    for client in ("kube-etcd-0", "kube-etcd-1"):  # on the server's node, and on another
+        put = ("exec", client, "--", "etcdctl", "--endpoints=http://store.chart:80", "put", "key", "value")
+        assert await eventually(lambda put=put: stage.kubectl(*put), "a write through the Service") == "OK\n"
+    with pytest.raises(KubectlError, match="executable file not found"):
+        await stage.kubectl("exec", "--namespace=chart", "store-0", "--", "sh", "-c", "true")
+    await stage.lab.destroy_other(
+        "chart", "store-0", container="etcd", directory="/data/db", fault="corrupt-db"
+    )
+    await stage.until_waiting("CrashLoopBackOff", "store-0", "chart")
+
+
+async def test_pods_meet_a_memory_limit_and_an_unknown_registry(stage):
+    await stage.reset()
+    await run_pod(stage, "greedy", IMAGE, "tail", "/dev/zero", resources={"limits": {"memory": "32Mi"}})
+    await run_pod(stage, "unknown", "elsewhere.example/etcd:1", "etcd")
+
+    def was_killed_for_memory(pod):
+        return "OOMKilled" in str(pod["status"].get("containerStatuses"))
+
+    def found_no_host(pod):
+        return "no such host" in str(pod["status"].get("containerStatuses"))
+
+    await stage.until_pod(was_killed_for_memory, "greedy")
+    await stage.until_pod(found_no_host, "unknown")
+
+
+async def test_a_member_returns_with_its_data_after_a_lost_link_and_a_loss_of_power(stage):
+    await stage.reset()
+    await stage.etcdctl("put", "key", "value")
+    await stage.lab.set_link(FAILED, up=False)
+    await until_healthy(stage, True, False, True)
+    await stage.lab.set_link(FAILED, up=True)
+    await until_healthy(stage, True, True, True)
+    await stage.lab.power_off("node-2")
+    await until_healthy(stage, True, False, True)
+    assert (await stage.lab.status()).off == ["node-2"]
+    await stage.lab.power_on("node-2")
+    await until_healthy(stage, True, True, True)
+    assert await stage.etcdctl("get", "key", "--consistency=s", member=FAILED) == "key\nvalue\n"
+
+
+async def test_a_reset_undoes_what_a_situation_did_to_nodes_and_namespace(stage):
+    await stage.reset()
+    await stage.kubectl("create", "quota", "none", "--hard=pods=0")
+    await stage.kubectl("taint", "node", "node-1", "maintenance=true:NoSchedule")
+    await stage.lab.set_agent("node-2", running=False)
+    await until_healthy(stage, True, True, True)  # the containers outlive their kubelet
+    await stage.lab.power_off("node-3")
+    await stage.kubectl("delete", "node", "node-3")
+    await stage.reset(Reset(options={"etcd": None}))
+    status = await stage.lab.status()
+    assert (status.etcd, status.off) == ("3.5.1", [])
+    assert status.nodes == status.agents == {"node-1": True, "node-2": True, "node-3": True}
+    assert all(pod.ready for pod in status.pods)
+    assert await stage.kubectl("get", "quota", "--output=name") == ""
+
+
+@pytest.mark.needs("etcd-3.6")
+@pytest.mark.parametrize("shape", hosted())
+async def test_the_etcd_of_each_hosted_control_plane_becomes_healthy(stage, shape):
+    await stage.reset(Reset(options={"shape": shape, "etcd": etcd_of("3.6")}))
+    await until_healthy(stage, True, True, True)
+    assert is_ready(await stage.pod(f"{stage.shape.stateful_set}-2"))
