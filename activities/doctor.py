@@ -124,7 +124,9 @@ class DoctorActivities:
             evidence = await self._etcd(found)
         except NotFound as error:
             findings.refuse(
-                "etcd", str(error), "set REPLACE_ETCD_CONTAINER, or add the flag to the pod template"
+                "etcd",
+                str(error),
+                "set REPLACE_ETCD_CONTAINER; replace-etcd plan has the commands that set the flag",
             )
             return
         findings.ok("etcd", evidence)

@@ -14,7 +14,7 @@ from workflows.engine.activities import start
 from workflows.engine.audit import of_interrupted
 from workflows.engine.compensations import Compensations
 from workflows.engine.delivery import hand_over
-from workflows.engine.errors import StepFailed
+from workflows.engine.errors import StepFailed, reason_of
 from workflows.engine.input import accept
 from workflows.engine.steps import Steps
 
@@ -119,7 +119,9 @@ class RestoreInterruptedReplacement:
         try:
             done = await start(Janitor.protect_stuck_replacement, order, f"a budget for {found.user_cluster}")
         except ActivityError as error:
-            return found.model_copy(update={"reason": f"{found.reason}; no budget: {error.cause}"})
+            return found.model_copy(
+                update={"reason": f"{found.reason}; no budget: {reason_of(error.cause or error)}"}
+            )
         return found.model_copy(update={"reason": f"{found.reason}; {done.note}"})
 
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:

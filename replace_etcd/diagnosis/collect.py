@@ -151,11 +151,11 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     read = partial(cluster.read_log, namespace, member.name, status["name"], lines=TAIL_LINES)
     current, previous, recent = await gather(
         _log(read),
-        # While a container waits for its restart, the kubelet gives the same log for both.
-        _log(partial(read, previous=True), wanted=has_ended and "waiting" not in state),
+        _log(partial(read, previous=True), wanted=has_ended),
         _log(partial(read, since_seconds=RECENT_SECONDS), wanted="running" in state),
     )
-    unread = current.words or ("" if member.unfinished_init_container else _written_elsewhere(member))
+    unread = "" if previous.value and "running" not in state else current.words
+    unread = unread or ("" if member.unfinished_init_container else _written_elsewhere(member))
     return Logs(current.value or "", previous.value or "", recent.value or "", unread)
 
 

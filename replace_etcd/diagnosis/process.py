@@ -1,12 +1,13 @@
 """Why an etcd process that has started does not answer, by its log and by how its container has ended; pure."""
 
 import re
+from dataclasses import replace
 from datetime import datetime
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.evidence import MemberEvidence
+from replace_etcd.diagnosis.evidence import Logs, MemberEvidence
 from replace_etcd.diagnosis.pod import Finding, ending_of, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
@@ -48,6 +49,8 @@ _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 
 def why_silent(member: MemberEvidence, now: datetime) -> Finding:
     """Return why a member whose container runs, or has ended, does not answer."""
+    if not member.is_running and _previous_says_more(member.logs):
+        member = replace(member, logs=replace(member.logs, current=member.logs.previous))
     logged = read_log(member.logs.current)
     if logged and logged.fatal:
         return _of_log("crashes", logged)
@@ -73,6 +76,13 @@ def failed_probe(member: MemberEvidence) -> str:
         if member.container in message.split() and (match := _FAILED_PROBE.search(message))
     ]
     return f"{found[-1]}Probe" if found else ""
+
+
+def _previous_says_more(logs: Logs) -> bool:
+    """Whether the newest run has not got as far as the one before, because it was killed or has only just begun."""
+    if SERVING in logs.current or last_error(logs.current):
+        return False
+    return bool(last_error(logs.previous)) or not (logs.current or is_etcd_log(logs.previous))
 
 
 def _of_log(symptom: str, logged: LogFinding) -> Finding:
@@ -130,20 +140,13 @@ def _ended_by_itself(member: MemberEvidence, ended: Object, error: str | None) -
         how = f" ({ending_of(ended)})" if ended else ""
         return Finding(Cause.UNEXPLAINED, f"crashes{how}, and its log could not be read")
     if not error and (ended.get("exitCode") in SIGNALS or ended.get("reason") == "Unknown"):
-        return _killed(member, ended)
+        # A signal says nothing about the data, but the next run will.
+        return Finding(Cause.STARTING, f"was killed ({ending_of(ended)}), and waits for its restart")
     if not is_etcd_log(log):
         said = f": {quoted(lines[-1])}" if lines else ", without a log"
         return Finding(Cause.CONTAINER, f"ends before etcd starts ({ending_of(ended)}{said})", lines)
     said = quoted(error) if error else ending_of(ended)
     return Finding(Cause.UNKNOWN_ERROR, f"crashes with an error that is not known ({said})", lines)
-
-
-def _killed(member: MemberEvidence, ended: Object) -> Finding:
-    """A signal says nothing about the data; the run before may, and otherwise the next run will."""
-    logged = read_log(member.logs.previous)
-    if logged and logged.fatal and SERVING not in member.logs.current:
-        return _of_log("crashes", logged)
-    return Finding(Cause.STARTING, f"was killed ({ending_of(ended)}), and waits for its restart")
 
 
 def _stopped_from_outside(member: MemberEvidence, ended: Object) -> Finding:

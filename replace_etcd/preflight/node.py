@@ -61,7 +61,10 @@ async def _volume(state: PreflightState) -> None:
         return
     reason = reason if claims else "the pod mounts no claim"
     state.findings.refuse(
-        "volume", reason, "move the data directory and the log to one PersistentVolumeClaim", fatal=True
+        "volume",
+        reason,
+        "replace this member by hand (docs/runbook.md): only data and log on one PersistentVolumeClaim are supported",
+        fatal=True,
     )
 
 

@@ -191,7 +191,7 @@ def _evicting(request: ReplacementRequest, pins: Pins) -> list[str]:
 
 
 def _restoring(pins: Pins) -> list[str]:
-    strategy = f"restore updateStrategy {pins.update_strategy.get('type', '')}"
+    strategy = f"restore updateStrategy {pins.update_strategy.get('type', '')} unless that restarts a pod"
     return [
         strategy
         if pins.joins_by_itself

@@ -16,7 +16,7 @@ from typing import Any
 
 from pydantic import ValidationError
 from temporalio.api.common.v1 import Payloads
-from temporalio.api.enums.v1 import TaskQueueType
+from temporalio.api.enums.v1 import TaskQueueType, TimeoutType
 from temporalio.api.failure.v1 import Failure
 from temporalio.api.taskqueue.v1 import TaskQueue
 from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
@@ -265,6 +265,9 @@ async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payl
 
 
 async def _failure_text(described: WorkflowExecutionDescription, failure: Failure) -> str:
+    if failure.HasField("timeout_failure_info"):  # Temporal's words for it tell nobody what happened
+        lost_worker = failure.timeout_failure_info.timeout_type == TimeoutType.TIMEOUT_TYPE_HEARTBEAT
+        return "the worker stopped reporting" if lost_worker else "the attempt ran out of time"
     if not failure.HasField("encoded_attributes"):
         return failure.message
     error = await described.data_converter.decode_failure(failure)

@@ -12,6 +12,7 @@ from temporalio.exceptions import (
 )
 
 from workflows.engine.activities import start
+from workflows.engine.errors import reason_of
 
 with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
@@ -60,7 +61,7 @@ class FailedReplicas:
             question = RunningQuestion(user_clusters=[each.namespace for each in etcds])
             running = await start(Runs.find_running_replacements, question, "replacements that run already")
         except ActivityError as error:
-            why = f"cannot find the failed replicas: {error.cause}"
+            why = f"cannot find the failed replicas: {reason_of(error.cause or error)}"
             raise ApplicationError(why, non_retryable=True) from error
         self.state.admin_cluster = running.admin_cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
@@ -129,7 +130,7 @@ class FailedReplicas:
         try:
             looked = await start(PreflightActivities.preflight, request, summary)
         except ActivityError as error:
-            why = f"the preflight failed: {error.cause}"
+            why = f"the preflight failed: {reason_of(error.cause or error)}"
         else:
             why = self._why_not(looked.plan)
         if why:

@@ -1,6 +1,7 @@
 """Before the removal: roll back by hand, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
 
 from replace_etcd.kubernetes.patches import replaced, tested
+from replace_etcd.kubernetes.stateful_set import ON_DELETE, is_below
 from replace_etcd.record.by_hand.names import as_printed
 from replace_etcd.record.by_hand.shell import Step, command_line, quote
 from replace_etcd.record.by_hand.steps import Steps
@@ -15,7 +16,7 @@ class Rollback(Steps):
         return Step("Make sure that the member is not removed.", [f"! removed || stop {quote(why)}"])
 
     def restore_template(self) -> Step:
-        """Restore flag and strategy in one patch."""
+        """Restore the flag, and then the strategy, unless a rollout would restart a survivor."""
         flag, pins = self.pins.flag, self.pins
         survivors = command_line([survivor.pod for survivor in pins.survivors])
         why = "a survivor was restarted with the flag existing, and a rollout would restart it again: ask for help"
@@ -23,20 +24,28 @@ class Rollback(Steps):
             f'for pod in {survivors}; do [ "$(flag_in "$pod")" != {as_printed(flag.existing)} ]'
             f" || stop {quote(why)}; done"
         )
-        changes = [replaced("/spec/updateStrategy", pins.update_strategy)]
-        if self.has_flag:
-            changes = [tested(flag.path, flag.existing), replaced(flag.path, flag.original), *changes]
-        patch = self.patch_template(changes)
-        if pins.joins_by_itself:
-            return Step("Restore the update strategy.", [patch, "wait_until observed"])
-        commands = [patch]
-        if self.has_flag:
-            commands = [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}']
+        if pins.joins_by_itself or not self.has_flag:
+            return Step("Restore the update strategy.", self._restore_strategy())
+        back = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
+        patch = self.patch_template([*back, replaced("/spec/updateStrategy", ON_DELETE)])
         return Step(
-            "Restore the flag and the update strategy, in one patch.",
-            [*commands, "wait_until observed"],
+            "Restore the flag, and then the update strategy.",
+            [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}', *self._restore_strategy()],
             explanation=f"Afterwards the flag is {flag.original}, and the update strategy {pins.update_strategy}.",
         )
+
+    def _restore_strategy(self) -> list[str]:
+        """In a rollout that stands at the failed pod, a survivor has an older revision than the template."""
+        strategy = self.pins.update_strategy
+        patch = self.patch_template([replaced("/spec/updateStrategy", strategy)])
+        exposed = [each.pod for each in self.pins.survivors if not is_below(each.pod, strategy)]
+        revision = "'{.metadata.labels.controller-revision-hash}'"
+        checks = [f'[ "$(field pod {quote(pod)} {revision})" = "$(revision)" ]' for pod in exposed]
+        if strategy == ON_DELETE or not checks:
+            return [patch, "wait_until observed"]
+        why = "updateStrategy stays OnDelete, because a rollout would restart a survivor"
+        restore = f"if {' && '.join(checks)}; then\n  {patch}\nelse\n  echo {quote(why)}\nfi"
+        return ["wait_until observed", restore, "wait_until observed"]
 
     def restore_pod(self) -> Step:
         """An empty member that starts with `existing` while it is listed rejoins without the votes that it gave."""

@@ -178,6 +178,13 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
         (crashed(SERVED, 0, events=KILLED_BY_PROBE), Cause.PROBE, "connection refused"),
         (crashed(NO_PEERS, 137, events=KILLED_BY_PROBE), Cause.NETWORK, "i/o timeout"),
         (crashed(DAMAGED, 1, events=KILLED_BY_PROBE), Cause.DAMAGED_DATA, "crc mismatch"),
+        (silent(pod(BACK_OFF, {"exitCode": 1}), logs=Logs("", DAMAGED)), Cause.DAMAGED_DATA, "crc mismatch"),
+        (
+            silent(pod(BACK_OFF, {"exitCode": 1}), logs=Logs(OPENING, DAMAGED)),
+            Cause.DAMAGED_DATA,
+            "crc mismatch",
+        ),
+        (silent(pod(BACK_OFF, {"exitCode": 137}), logs=Logs(SERVED, DAMAGED)), Cause.STARTING, "was killed"),
         (crashed(SERVED, 137), Cause.STARTING, "was killed"),
         (crashed(line("fatal", "the moon is full")), Cause.UNKNOWN_ERROR, "the moon is full"),
         (
