@@ -14,6 +14,7 @@ from typing import Any
 from replace_etcd.cluster import CLAIM, EVENT, POD, VOLUME, AdminCluster, Object
 from replace_etcd.diagnosis.etcd_log import TAIL_LINES
 from replace_etcd.diagnosis.evidence import Logs, MajorityView, MemberEvidence, NodeEvidence
+from replace_etcd.diagnosis.pod import BACK_OFF
 from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.answers import Answer, answer_of
 from replace_etcd.etcd.client import EtcdClient, Place
@@ -145,7 +146,8 @@ async def _node_of_volumes(cluster: AdminCluster, claims: list[Object], nodes: S
 
 async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> Logs:
     status = member.unfinished_init_container or member.container_status
-    state, has_ended = status.get("state") or {}, bool(status.get("lastState"))
+    state = status.get("state") or {}
+    has_ended = bool(status.get("lastState")) or (state.get("waiting") or {}).get("reason") == BACK_OFF
     if not has_ended and "running" not in state and "terminated" not in state:
         return Logs()
     read = partial(cluster.read_log, namespace, member.name, status["name"], lines=TAIL_LINES)

@@ -5,6 +5,8 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.judge import NO_QUORUM as NO_QUORUM  # noqa: PLC0414 - other checks give this advice, too
+from replace_etcd.etcd.answers import Answer, AnswerKind
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
@@ -105,9 +107,8 @@ async def enough_answer(state: PreflightState, health: ClusterHealth) -> bool:
     if len(state.statuses) >= quorum(voters):
         _tell_access(state)
         return True
-    members = state.evidence.members if state.evidence else []
     not_asked = {
-        member.name: member.answer.words for member in members if member.answer and member.could_not_be_asked
+        pod: answer.words for pod, answer in health.silent.items() if not _is_down(state, pod, answer)
     }
     if diagnosis and diagnosis.cure is Cure.RESTORE and answering >= quorum(voters):
         refuse_without_leader(state, health)
@@ -142,6 +143,10 @@ def refuse_without_leader(state: PreflightState, health: ClusterHealth) -> None:
         " either an election fails, or a member was added that has not started and counts for the quorum"
     )
     state.findings.refuse("leader", evidence, f"start the member that is missing; {NO_QUORUM}", fatal=True)
+
+
+def _is_down(state: PreflightState, pod: str, answer: Answer[MemberStatus]) -> bool:
+    return answer.kind is AnswerKind.NOT_REACHABLE or not container_runs(state.pods[pod], state.container)
 
 
 def way_out(said: Collection[str]) -> str:
