@@ -3,7 +3,7 @@
 from temporalio import activity
 
 from replace_etcd.cluster import POD, CommandResult, Object
-from replace_etcd.errors import NotStarted, ReplacementError
+from replace_etcd.errors import NotStarted, OutcomeUnknown, ReplacementError
 from replace_etcd.kubernetes import trial_pod
 from replace_etcd.kubernetes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.pod_template import NotFound
@@ -77,7 +77,11 @@ class OldDataActivities:
         try:
             directory = old_data_directory(pins, data_directory_in_container(pod, pins.container))
             return await self._execute(pod, pins.container, directory)
-        except (NotFound, NotStarted):
+        except (
+            NotFound,
+            NotStarted,
+            OutcomeUnknown,
+        ):  # containerd reports a missing shell without an exit code
             return None
 
     async def _execute(self, pod: Object, container: str, directory: str) -> CommandResult:

@@ -61,9 +61,8 @@ async def limit_range(stage):
         "min": {"cpu": "250m", "memory": "64Mi"},
         "maxLimitRequestRatio": {"memory": "4"},
     }
-    await stage.kube.create(
-        "limitranges", {"metadata": {"name": "bounds"}, "spec": {"limits": [limits]}}, NAMESPACE
-    )
+    manifest = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "bounds"}}
+    await stage.apply([manifest | {"spec": {"limits": [limits]}}])
     await stage.damage()
 
 
@@ -149,9 +148,9 @@ async def test_without_approval_the_utility_pod_stops_the_run_before_the_evictio
 
 
 async def unknown_error(stage):
-    """A file has taken the place of a directory, and etcd ends with a message that names no known cause."""
+    """The database is a link to itself, and etcd ends with a message that names no known cause."""
     async with stage.without_pod():
-        await stage.on_volume("mv member/snap snap; touch member/snap")
+        await stage.on_volume("mv member/snap/db db; ln -s db member/snap/db")
     await stage.until_waiting("CrashLoopBackOff")
 
 
@@ -179,8 +178,8 @@ async def test_old_data_is_kept_until_the_new_member_is_verified(stage, situatio
         progress = await stage.scene.progress(handle)
         return progress.outcome or any(step.name == "clean_data_directory" for step in progress.steps)
 
-    assert await eventually(has_wiped, "the wipe") is True
-    assert {"member", "snap"} <= set((await stage.on_volume(f"ls {old}")).split())
+    assert await eventually(has_wiped, "the wipe") is True, (await stage.scene.progress(handle)).reason
+    assert {"member", "db"} <= set((await stage.on_volume(f"ls {old}")).split())
     result = await stage.scene.result(handle)
     await judge(stage, situation, before, result)
     assert old in "\n".join(result.plan.actions)
