@@ -161,25 +161,47 @@ async def first_client_url_is_dead(stage):
     await stage.damage()
 
 
+DAMAGED = (f"{FAILED} crashes: its log is damaged (`walpb: crc mismatch`)", "A replacement cures this.")
+NO_LOST_QUORUM = ("quorum is lost", "restore.md")
 SITUATIONS = [
-    Situation("damaged-log", damaged_log, "replaced", in_ci=True),
-    Situation("image-cannot-be-pulled", image_cannot_be_pulled),
-    Situation("volume-is-full", volume_is_full),
+    Situation("damaged-log", damaged_log, "replaced", DAMAGED, in_ci=True),
     Situation(
-        "damage-shows-in-a-rollout", damage_shows_in_a_rollout, cluster=Reset(patch=READY_WITHOUT_QUORUM)
+        "image-cannot-be-pulled", image_cannot_be_pulled, "refused", (IMAGE, "cannot be pulled"), in_ci=True
+    ),
+    Situation("volume-is-full", volume_is_full),  # tests/nodes/test_volume.py has the names of the files
+    Situation(
+        "damage-shows-in-a-rollout",
+        damage_shows_in_a_rollout,
+        "replaced",
+        cluster=Reset(patch=READY_WITHOUT_QUORUM),
     ),
     Situation(
         "damage-shows-in-an-ordered-rollout",
         damage_shows_in_a_rollout,
+        "replaced",
         cluster=Reset(options={"pod_management": "OrderedReady"}),
     ),
-    Situation("cut-off-from-its-peers", cut_off_from_its_peers),
-    Situation("corrupt-alarm", corrupt_alarm),
-    Situation("compacted-and-idle", compacted_and_idle, writes=False),
-    Situation("quota-wants-requests", quota_wants_requests, cluster=Reset(patch=WITH_REQUESTS)),
-    Situation("restricted-namespace", restricted_namespace, cluster=Reset(patch=RESTRICTED)),
-    Situation("claim-is-terminating", claim_is_terminating),
-    Situation("scaled-to-two", scaled_to_two, failed="kube-etcd-2"),
-    Situation("maintenance-taint", maintenance_taint),
-    Situation("first-client-url-is-dead", first_client_url_is_dead, cluster=Reset(patch=TWO_CLIENT_URLS)),
+    Situation(
+        "cut-off-from-its-peers",
+        cut_off_from_its_peers,
+        "refused",
+        (f"{FAILED} runs, but is cut off",),
+        NO_LOST_QUORUM,
+    ),
+    Situation(
+        "corrupt-alarm", corrupt_alarm, "replaced", (f"{FAILED} is named by the alarm CORRUPT",), in_ci=True
+    ),
+    Situation("compacted-and-idle", compacted_and_idle, "replaced", DAMAGED, writes=False),
+    Situation("quota-wants-requests", quota_wants_requests, "replaced", cluster=Reset(patch=WITH_REQUESTS)),
+    Situation("restricted-namespace", restricted_namespace, "replaced", cluster=Reset(patch=RESTRICTED)),
+    Situation(
+        "claim-is-terminating", claim_is_terminating, "refused", ("member remove", f"delete pod {FAILED}")
+    ),
+    Situation(
+        "scaled-to-two", scaled_to_two, "refused", ("--replicas=3",), ("restore",), failed="kube-etcd-2"
+    ),
+    Situation("maintenance-taint", maintenance_taint, "refused", ("maintenance=true:NoSchedule",)),
+    Situation(
+        "first-client-url-is-dead", first_client_url_is_dead, "replaced", cluster=Reset(patch=TWO_CLIENT_URLS)
+    ),
 ]
