@@ -506,6 +506,9 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
     since = "2026-01-01T00:00:00Z"
     entry = {"status": word, "lastTransitionTime": since}
     state = {"running": {"startedAt": since}} if ready else {"waiting": {"reason": "CrashLoopBackOff"}}
+    last = {} if ready else {"lastState": {"terminated": {"exitCode": 1}}}
+    if running.pod["metadata"]["name"].endswith("-template-trial"):  # each of its commands prints a version
+        state = {"terminated": {"exitCode": 0}}
     return {
         "phase": "Running",
         "conditions": [{"type": kind, **entry} for kind in ("PodScheduled", "Ready", "ContainersReady")],
@@ -517,6 +520,7 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
                 "image": "",
                 "imageID": "",
                 "state": state,
+                **last,
             }
             for item in running.pod["spec"]["containers"]
         ],
