@@ -23,6 +23,7 @@ AT_ONCE = 20
 ELSEWHERE = {
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "the janitor has tests of its own",
+    "delete_old_data": "needs a log, which the model lacks; comes after the verification, and may be left undone",
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",
     "survey_etcd": "only reads, in a workflow of its own",
