@@ -22,6 +22,8 @@ NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 END_WITHIN = 30.0
 TIMEOUT = 3
 A_QUESTION = 0.3
+STOPPED_LISTENER = '"msg":"listener failed","error":"server is stopping"'
+"""Since 3.6, a member that its peers reject sometimes ends with this fatal message and exit code 1, not with 0."""
 
 
 class Bed(Protocol):
@@ -172,7 +174,8 @@ class RealBed:
     async def is_rejected(self, name: str) -> bool:
         process = self._processes[name]
         said = process.log.read_text(errors="replace")
-        return process.exit_code == 0 or "failed to find remote peer in cluster" in said
+        has_ended = process.exit_code == 0 or STOPPED_LISTENER in said
+        return has_ended or "failed to find remote peer in cluster" in said
 
     async def ctl(self, name: str, *arguments: str) -> Answer:
         endpoint = f"--endpoints=http://127.0.0.1:{self._clients[name]}"

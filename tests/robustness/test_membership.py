@@ -22,7 +22,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_status,
 )
 from replace_etcd.models.plan import Member
-from tests.robustness.beds import NAMES, Bed, ModelBed, RealBed
+from tests.robustness.beds import NAMES, STOPPED_LISTENER, Bed, ModelBed, RealBed
 from tests.support.faults.etcdctl import Answer
 
 FIRST, FAILED, LAST = NAMES
@@ -213,8 +213,7 @@ async def removed_and_not_added_it_is_rejected_as_a_new_one_and_ends_without_an_
     await remove(bed, await fail(bed))
     await bed.wipe(FAILED)
     await bed.start(FAILED, "new")
-    code, said = await bed.end_of(FAILED)
-    assert code == 0
+    said = await ends_by_itself(bed)
     assert "the member has been permanently removed from the cluster" in said
     assert len(await members(bed)) == 2
 
@@ -240,7 +239,7 @@ async def added_and_started_as_new_it_poisons_its_directory(bed: Bed) -> None:
     new = await add(bed, "--learner")
     await bed.wipe(FAILED)
     await bed.start(FAILED, "new")
-    assert (await bed.end_of(FAILED))[0] == 0
+    await ends_by_itself(bed)
     await bed.start(FAILED, "existing")
     await eventually(bed, lambda: bed.is_rejected(FAILED))
     listed = (await members(bed))[bed.peer_url(FAILED)]
@@ -256,7 +255,7 @@ async def added_and_not_wiped_it_is_rejected_under_its_old_id(bed: Bed) -> None:
     await remove(bed, await fail(bed))
     await add(bed, "--learner")
     await bed.start(FAILED, "existing")
-    assert (await bed.end_of(FAILED))[0] == 0
+    await ends_by_itself(bed)
 
 
 @row
@@ -372,7 +371,7 @@ async def a_healthy_member_cannot_be_removed_while_one_is_down(bed: Bed) -> None
 async def a_healthy_member_can_be_removed_when_both_others_are_up(bed: Bed) -> None:
     healthy = await id_of(bed, FAILED)
     await succeeds(bed, FIRST, "member", "remove", healthy)
-    assert (await bed.end_of(FAILED))[0] == 0
+    await ends_by_itself(bed)
     assert len(await members(bed)) == 2
 
 
@@ -418,12 +417,20 @@ async def an_alarm_of_a_removed_member_stands_until_it_is_disarmed(bed: Bed) -> 
     await remove(bed, identity)
     alarms = parse_alarms((await succeeds(bed, FIRST, "alarm", "list", "-w", "json")).stdout)
     assert [(alarm.member_id, alarm.alarm) for alarm in alarms] == [(identity, "NOSPACE")]
-    assert await problems(bed, LAST) == [f"memberID:{int(identity, 16)} alarm:NOSPACE "]
+    (problem,) = await problems(bed, LAST)
+    assert problem.split() == [f"memberID:{int(identity, 16)}", "alarm:NOSPACE"]  # the spaces vary in 3.7
     assert await _refuses_writes(bed)
     await succeeds(bed, FIRST, "alarm", "disarm")
     assert parse_alarms((await succeeds(bed, FIRST, "alarm", "list", "-w", "json")).stdout) == []
     assert await problems(bed, LAST) == []
     await writes(bed, FIRST, "key-4")
+
+
+async def ends_by_itself(bed: Bed) -> str:
+    """The failed member stops its server, without an error of its own; returns its log."""
+    code, said = await bed.end_of(FAILED)
+    assert code == 0 or (code == 1 and STOPPED_LISTENER in said)
+    return said
 
 
 async def problems(bed: Bed, name: str) -> list[str]:
