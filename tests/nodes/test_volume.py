@@ -170,7 +170,6 @@ WITHOUT_SHELL = Reset(
 )
 async def test_old_data_is_kept_until_the_new_member_is_verified(stage, situation):
     await produce(stage, situation)
-    old = f".replace-etcd-old-{await stage.member_id()}"
     before = await stage.lab.evidence()
     handle = await stage.scene.start(limits=LIMITS)
 
@@ -179,8 +178,8 @@ async def test_old_data_is_kept_until_the_new_member_is_verified(stage, situatio
         return progress.outcome or any(step.name == "clean_data_directory" for step in progress.steps)
 
     assert await eventually(has_wiped, "the wipe") is True, (await stage.scene.progress(handle)).reason
-    assert {"member", "db"} <= set((await stage.on_volume(f"ls {old}")).split())
+    assert {"member", "db"} <= set((await stage.on_volume("ls .replace-etcd-old-*")).split())
     result = await stage.scene.result(handle)
     await judge(stage, situation, before, result)
-    assert old in "\n".join(result.plan.actions)
+    assert f".replace-etcd-old-{result.old_member_id}" in "\n".join(result.plan.actions)
     assert (result.left, await stage.on_volume("ls -A")) == ([], "member\n")
