@@ -7,6 +7,7 @@ from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.nodes import deleted_node, node_is_ready, node_of_volume
 from replace_etcd.kubernetes.pod_template import NotFound, uses_claim
 from replace_etcd.kubernetes.scheduling import volume_fits
+from replace_etcd.kubernetes.trial_pod import is_trial
 from replace_etcd.kubernetes.utility_pod import RUN_LABEL
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
@@ -73,7 +74,9 @@ async def _alone(state: PreflightState, claim: str) -> None:
     others = [
         pod["metadata"]["name"]
         for pod in pods
-        if uses_claim(pod, claim) and pod["metadata"]["name"] not in (state.replica, _utility_name(state))
+        if uses_claim(pod, claim)
+        and not is_trial(pod)
+        and pod["metadata"]["name"] not in (state.replica, _utility_name(state))
     ]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {state.replica} mounts {claim}"
     commands = [delete_pod(state.namespace, pod) for pod in others if pod not in state.pods]
