@@ -13,6 +13,7 @@ from replace_etcd.preflight.rights import (
     check_rights,
     copy_rights,
     event_rights,
+    log_rights,
     name_rights,
     new_volume_rights,
     rights,
@@ -73,7 +74,10 @@ async def test_each_right_that_is_missing_is_named_and_no_other(
     check = await until(worker, world, bench, lambda check: check.verdict is Verdict.OK)
     assert check.evidence == f"all {len(wanted)} are granted"
 
-    await grant(world, [*event_rights(world.namespace), *template_rights(world.namespace)])
+    await grant(
+        world,
+        [*event_rights(world.namespace), *log_rights(world.namespace), *template_rights(world.namespace)],
+    )
     await until(worker, world, bench, lambda check: check.verdict is Verdict.OK, warnings=0)
 
 
@@ -107,6 +111,7 @@ async def test_the_rights_for_what_is_optional_are_named(
         f"permissions, for {whom}": f"missing: {', '.join(map(str, wanted))}"
         for whom, wanted in (
             ("people", event_rights(space)),
+            ("the diagnosis", log_rights(space)),
             ("checks", template_rights(space)),
             ("names", name_rights(space)),
         )

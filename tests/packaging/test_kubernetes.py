@@ -21,6 +21,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.preflight.rights import (
     copy_rights,
     event_rights,
+    log_rights,
     name_rights,
     new_volume_rights,
     rights,
@@ -184,6 +185,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminCluster, wa
         for right in (
             *rights(Settings(), name, whole_node=True),
             *event_rights(name),
+            *log_rights(name),
             *template_rights(name),
             *name_rights(name),
             *new_volume_rights(name),

@@ -15,7 +15,7 @@ from pydantic import ValidationError
 from rich.console import Console
 from rich.table import Table
 
-from lab.binaries import MissingBinary
+from lab.binaries import MissingBinary, temporal_program
 from lab.client import LabClient, LabError
 from lab.fixture import etcdctl_options, facts_of
 from lab.fixture.names import NAMESPACE, node_of
@@ -79,7 +79,7 @@ def usage(layout: Layout, options: LabOptions) -> str:
     sections = {
         "First, in each other terminal:": _environment(layout),
         "Leave these two running:": [
-            "temporal server start-dev --http-port 7243"
+            f"{shlex.quote(str(temporal_program()))} server start-dev --http-port 7243"
             " --dynamic-config-value frontend.enableServerVersionCheck=false",
             "python -m worker",
         ],
