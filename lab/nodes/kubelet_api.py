@@ -96,7 +96,8 @@ class KubeletApi:
         _, container = self._find(request)
         path = container.log
         if path is not None and request.query.get("previous") == "true":
-            path = path.with_suffix("").with_suffix(f".{container.restarts - 1}.log")
+            run = path.with_suffix("")  # NAME.NUMBER
+            path = run.with_suffix(f".{int(run.suffix[1:]) - 1}.log")
         if path is None or not path.exists():
             raise web.HTTPBadRequest(text=f'container "{container.name}" has no such log')
         response = web.StreamResponse()

@@ -69,6 +69,7 @@ async def examine(state: PreflightState, patience: Patience, *, is_resumed: bool
     health = await by_another_endpoint(
         state, survivors, await _ask(state, survivors, patience), patience.answer
     )
+    is_first = True
     while True:
         health, held = await _ask_silent_again(state, survivors, health, patience)
         found = Examination(health, await _collect(state, health, held), held)
@@ -76,8 +77,9 @@ async def examine(state: PreflightState, patience: Patience, *, is_resumed: bool
         if health.leader is None:
             # Fails where the API server is away: members that it could not ask are not lost.
             await state.tools.cluster.get(STATEFUL_SET, state.stateful_set_name, state.namespace)
-        if time.monotonic() - begun >= limit:
+        if not limit or (not is_first and time.monotonic() - begun >= limit):
             return found
+        is_first = False
         report_progress(f"waiting for {awaited}")
         await asyncio.sleep(patience.pause)
         health = await _ask(state, survivors, patience)
@@ -158,4 +160,7 @@ def _may_change(failed: MemberDiagnosis, member: MemberEvidence, patience: Patie
     if member.is_running and failed.cause.cure is Cure.REPAIR:
         return patience.election
     # A leader that was cut off just now names itself until its election time-out is over.
-    return patience.election / 3 if member.status and failed.cause is Cause.OTHER_CLUSTER else 0.0
+    may_step_down = member.status is not None and failed.cause is Cause.OTHER_CLUSTER
+    # These two rest on what a log lacks, and the log may have been that of a run which had only just begun.
+    may_log_more = failed.cause in (Cause.CONTAINER, Cause.UNKNOWN_ERROR)
+    return patience.election / 3 if may_step_down or may_log_more else 0.0

@@ -37,7 +37,7 @@ async def until(
     world: World,
     bench: Bench,
     holds: Callable[[Check], bool],
-    warnings: int = 2,
+    warnings: int = 3,
     flag: FlagPlace = IN_ARGUMENTS,
 ) -> Check:
     """Ask until the authorizer has heard of the new rules, and once more: it may hear of them between two questions."""

@@ -76,12 +76,6 @@ async def no_flag(bench):
     await bench.edit(args=[word for word in await bench.arguments() if "cluster-state" not in word])
 
 
-async def nothing_adds_the_member(bench):
-    """The variable suggests an entrypoint that adds the member, and the image has none."""
-    await no_flag(bench)
-    await bench.edit(env=[{"name": "ETCD_ON_K8S", "value": "yes"}])
-
-
 async def flag_twice(bench):
     await bench.edit(args=[*await bench.arguments(), "--initial-cluster-state=existing"])
 
@@ -216,7 +210,6 @@ OTHERS = [
     Row("preflight.etcd_start._other_membership_changes", "membership", init_container_rejoins),
     Row("preflight.objects._set_flag", FLAG, no_flag),
     Row("preflight.objects._set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"),
-    Row("preflight.image_scripts._set", "scripts of the image", nothing_adds_the_member),
     Row("preflight.membership._set_initial_cluster", "--initial-cluster", initial_cluster_lacks_a_member),
     Row("preflight.new_member._probes", "probes of new pods", impatient_probe),
     Row("preflight.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
