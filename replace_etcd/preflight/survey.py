@@ -45,7 +45,8 @@ def as_diagnosed(
     health = (
         Health.UNKNOWN if found.cause in (Cause.NOT_ASKED, Cause.BUSY, Cause.NOT_PROMOTED) else Health.FAILED
     )
-    why = member.why if found.cause is Cause.NODE_DOWN else f"it {found.finding}"[:LONGEST_REASON]
+    says_no_more = member.why and found.cause in (Cause.NODE_DOWN, Cause.UNEXPLAINED)
+    why = member.why if says_no_more else f"it {found.finding}"[:LONGEST_REASON]
     return member.model_copy(update={"health": health, "why": why})
 
 

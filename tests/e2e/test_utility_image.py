@@ -8,6 +8,7 @@ from replace_etcd.cluster import POD
 from replace_etcd.kubernetes import trial_pod
 from replace_etcd.preflight import utility_image
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
+from tests.support.other_objects import pod_on
 from tests.support.preflight_in_lab import looking
 from tests.support.scene import NAMESPACE
 
@@ -53,7 +54,7 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
         slow = await tried(PUBLIC_UTILITY_IMAGE)
         assert (slow.verdict, await pods()) == ("warn", before)
 
-        of_somebody_else = left_by_a_killed_worker | {"metadata": {"name": "etcd-utility-trial"}}
+        of_somebody_else = pod_on(pins.node, "etcd-utility-trial")
         await look.cluster.create(POD, of_somebody_else, NAMESPACE)
         assert "already exists" in (await tried(PUBLIC_UTILITY_IMAGE)).evidence
         assert await pods() == before | {"etcd-utility-trial"}

@@ -136,7 +136,7 @@ async def test_the_log_of_a_member_that_crashes_decides(log, replacement, words)
     found = await surveyed(cluster)
     (etcd,) = found.etcds
     assert (etcd.replacement, cluster.asked) == (replacement, [])
-    assert words in etcd.members[2].why
+    assert ("CrashLoopBackOff" if isinstance(log, Forbidden) else words) in etcd.members[2].why
     assert words in etcd.diagnosis.summary
     assert any("get of pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
 
