@@ -95,7 +95,7 @@ async def test_it_says_what_a_new_worker_does_with_the_step_of_one_that_was_lost
                 script.release("drain_node")
                 rest = await terminal.end(process)
     assert "the worker answers again" in lines[0]
-    assert lines[-1].endswith("attempt 2, last error: activity Heartbeat timeout  3 of 5 pods gone\n")
+    assert lines[-1].endswith("attempt 2, last error: the worker stopped reporting  3 of 5 pods gone\n")
     assert re.search(r"done   drain_node .* in 2 attempts", rest.out)
     assert (rest.code, rest.err) == (0, "")
 
