@@ -18,10 +18,10 @@ from lab.client import LabClient
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
 from replace_etcd.kubernetes.nodes import node_is_ready
-from tests.e2e.judged import judged
 from tests.support.attack import attack, newer_etcd
 from tests.support.busy_api_server import too_busy_for
 from tests.support.faults.proxy import Rule, drop_in_the_middle, on
+from tests.support.judged import judged
 from tests.support.meddling import Handle, into_the_drain, let_it_drain, nothing_left
 from tests.support.scene import REAL, SIMULATED, WITHIN, Scene, replaced, scene_of
 from tests.support.waiting import until

@@ -7,7 +7,7 @@ import pytest
 from lab.client import LabClient
 from lab.options import LabOptions
 from lab.runner import running_lab
-from tests.e2e.judged import judged
+from tests.support.judged import judged
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]

@@ -13,7 +13,7 @@ from lab.options import LabOptions
 from lab.real_nodes import cgroups, requirements
 from lab.real_nodes.boot import KERNEL_SETTINGS
 from lab.runner import running_lab
-from tests.lab.nodes.test_isolation import OWNER, descendants, every_process, host_network, mounted
+from tests.support.lab.host import OWNER, descendants, every_process, host_network, mounted
 from tests.support.waiting import until
 
 OF_A_NODE = ("/var/lib/kubelet", "/var/lib/cni", "/var/log/pods", "/mnt/disks", "/opt/containerd", "/etc/cni")

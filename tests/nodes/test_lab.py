@@ -7,8 +7,8 @@ from lab.fixture.names import NAMESPACE
 from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
 from lab.real_nodes.models import Image, Reset
-from tests.e2e.judged import judged
 from tests.nodes.stage import FAILED, etcd_of, eventually
+from tests.support.judged import judged
 from tests.support.lab.kubectl import KubectlError
 from tests.support.scene import replaced
 
