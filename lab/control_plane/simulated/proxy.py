@@ -109,7 +109,9 @@ class KubeletProxy:
         status = node.get("status", {})
         addresses = {found["type"]: found["address"] for found in status.get("addresses", ())}
         endpoint = (status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}
-        address = addresses.get("InternalIP") or addresses.get("Hostname") or node_name
+        address = addresses.get("InternalIP") or addresses.get("Hostname")
+        if not address:
+            raise internal(f"no preferred addresses found; known addresses: {list(addresses.values())}")
         return f"https://{address}:{endpoint.get('Port', 10250)}/{what}/{namespace}/{name}/{container}"
 
 
