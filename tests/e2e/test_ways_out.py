@@ -5,22 +5,24 @@ import json
 import pytest
 
 from lab import fixture
-from lab.fixture.names import claim_of, node_of
+from lab.fixture.names import DATA_DIRECTORY, claim_of, node_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.headless_service import way_to_restore, widen_by_kubectl
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.settings import Settings
 from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.meddling import into_the_drain, let_it_drain
 from tests.support.other_objects import named, pod_on
+from tests.support.preflight_in_lab import looking
 from tests.support.records import record
-from tests.support.scene import NAMESPACE, REAL, replaced, scene_of
+from tests.support.scene import NAMESPACE, REAL, nothing_lost, replaced, scene_of
 from tests.support.script import PINS
 from tests.support.waiting import until
-from tests.support.way_out import carries_out, carry_out, paste
-from tests.support.way_out_table import ON_DELETE, Row, judged_bench, play
+from tests.support.way_out import carries_out, carry_out, check_of, paste
+from tests.support.way_out_table import HELD_BACK, ON_DELETE, Bench, Row, judged_bench, play
 
 pytestmark = [pytest.mark.needs("kubectl", "namespaces"), pytest.mark.parametrize("kubernetes", [REAL])]
 
@@ -28,6 +30,7 @@ STATE = "ETCD_INITIAL_CLUSTER_STATE"
 FLAG = "flag --initial-cluster-state"
 REJOIN = "etcdctl member remove $1; etcdctl member add $1"
 OPTIONS = "etcd-options"
+PEER_URL = "https://{}.kube-etcd:2380"
 RECORD = "kube-etcd-replacement"
 
 
@@ -39,11 +42,21 @@ async def succeeds(command):
     return True
 
 
+async def change_member(bench, *words):
+    """Repeat `etcdctl member ...` until etcd accepts the change."""
+    etcdctl = ["exec", "kube-etcd-0", "--", "etcdctl", *fixture.etcdctl_options(LabOptions(), "kube-etcd-0")]
+    await until(lambda: succeeds(bench.kubectl(*etcdctl, "member", *words)))
+
+
+async def member_named(bench, name):
+    return next(member for member in await bench.lab.members() if member.name == name)
+
+
 async def learner_without_a_pod(bench):
     """etcd adds a member only while every member answers, so this is the first row."""
-    etcdctl = ["exec", "kube-etcd-0", "--", "etcdctl", *fixture.etcdctl_options(LabOptions(), "kube-etcd-0")]
-    add = ["member", "add", "kube-etcd-3", "--learner", "--peer-urls=https://kube-etcd-3.kube-etcd:2380"]
-    await until(lambda: succeeds(bench.kubectl(*etcdctl, *add)))
+    await change_member(
+        bench, "add", "kube-etcd-3", "--learner", f"--peer-urls={PEER_URL.format('kube-etcd-3')}"
+    )
 
 
 async def as_it_is(bench):
@@ -87,6 +100,14 @@ async def initial_cluster_lacks_a_member(bench):
 
 async def impatient_probe(bench):
     await bench.edit(livenessProbe={"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1})
+
+
+async def hook_removes_the_member(bench):
+    """The survivors have the script on their volumes, as they would in their image."""
+    script = f"{DATA_DIRECTORY}/prestop.sh"
+    for survivor in ("kube-etcd-0", "kube-etcd-1"):
+        await bench.kubectl("exec", survivor, "--", "sh", "-c", f"echo 'etcdctl member remove $ID' >{script}")
+    await bench.edit(lifecycle={"preStop": {"exec": {"command": [script]}}})
 
 
 async def service_names_ready_pods(bench):
@@ -220,6 +241,7 @@ OTHERS = [
     Row("preflight.resume._give_back", "no other replacement", record_is_taken_by_hand),
 ]
 SLOW = [
+    Row("preflight.image_scripts._check_hooks", "preStop hook", hook_removes_the_member),
     Row(
         "diagnosis.remedies._after_edit",
         "cause of the failure",
@@ -310,6 +332,84 @@ async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kuberne
     options = LabOptions(kubernetes=kubernetes, shapes=("network-disks",), spare_nodes=1)
     async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
         await play(bench, [Row("preflight.placement._report", "start elsewhere", as_it_is)])
+
+
+@pytest.mark.needs("time")
+@carries_out("preflight.failed_member._has_peer_url")
+async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, kubernetes):
+    """The template names no peer URL, and those of the survivors follow no common pattern."""
+    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
+    async with judged_bench(options, "kube-etcd-2", tmp_path) as bench:
+        survivor, failed = await member_named(bench, "kube-etcd-1"), await member_named(bench, bench.failed)
+        urls = f"{PEER_URL.format(survivor.name)},https://{survivor.name}.kube-etcd:2390"
+        await change_member(bench, "update", survivor.id, f"--peer-urls={urls}")
+        await bench.damage()
+        await change_member(bench, "remove", failed.id)
+        naming = ("--initial-cluster=", "--initial-advertise-peer-urls=")
+        await bench.edit(args=[word for word in await bench.arguments() if not word.startswith(naming)])
+        await bench.settled()
+        (command,) = check_of(await bench.look.plan(), "peer URL").commands
+        filled = command.replace("=URL", f"={PEER_URL.format(failed.name)}")
+        # etcd adds no member until its peers have been connected for five seconds.
+        await until(lambda: succeeds(paste([filled], bench.lab.kubeconfig, tmp_path)))
+        assert (await bench.look.pins()).replica == bench.failed
+
+
+@pytest.mark.needs("time")
+@carries_out("preflight.survivors.check_statuses")
+async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path, kubernetes):
+    """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""
+    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", members=5)
+    async with looking(options) as look:
+        bench = Bench(look, "kube-etcd-4", tmp_path)
+        await look.lab.start_traffic()
+        earlier = await member_named(bench, "kube-etcd-3")
+        await bench.lab.destroy(earlier.name, "corrupt-wal")
+        await change_member(bench, "remove", earlier.id)
+        await change_member(
+            bench, "add", earlier.name, "--learner", f"--peer-urls={PEER_URL.format(earlier.name)}"
+        )
+        await bench.set_strategy(ON_DELETE)
+        await bench.edit(
+            args=[word.replace("state=new", "state=existing") for word in await bench.arguments()]
+        )
+        await bench.settled()
+        await bench.kubectl("delete", "pod", earlier.name)
+        await bench.pod_has_crashed(earlier.name)
+        await bench.lab.destroy(earlier.name, "wipe")
+
+        async def has_started():
+            return any(each.learner and each.name for each in await bench.lab.members())
+
+        await until(has_started)
+        await bench.damage()
+        await carry_out(await bench.look.plan(), "no learner", bench.lab.kubeconfig, tmp_path)
+        await bench.pod_has_crashed(earlier.name)
+        assert check_of(await bench.look.plan(), "no learner").verdict is Verdict.OK
+        await look.lab.stop_traffic()
+        judgement = (await look.lab.report()).judgement
+    assert (judgement.lost_writes, judgement.restarted) == (0, [earlier.name])
+
+
+@pytest.mark.needs("time")
+@carries_out("preflight.image_scripts._set")
+async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
+    async with looking(LabOptions(kubernetes=kubernetes, shape="bitnami")) as look:
+        kubectl = Kubectl(look.lab.kubeconfig, NAMESPACE, tmp_path)
+        held_back = json.dumps({"spec": {"updateStrategy": HELD_BACK}})
+        await kubectl("patch", "statefulset/etcd", "--patch", held_back)
+        await kubectl("set", "env", "statefulset/etcd", "ETCD_START_FROM_SNAPSHOT=yes")
+        await look.lab.start_traffic()
+        await look.lab.destroy("etcd-1", "hang")
+        await carry_out(await look.plan(), "scripts of the image", look.lab.kubeconfig, tmp_path)
+
+        async def is_accepted():
+            return (await look.plan()).pins is not None
+
+        await until(is_accepted)
+        assert (await kubectl.get("statefulset", "etcd"))["spec"]["updateStrategy"] == ON_DELETE
+        await look.lab.stop_traffic()
+        nothing_lost(await look.lab.report())
 
 
 @pytest.mark.needs("time")

@@ -101,11 +101,11 @@ class Bench:
 
         await until(observed)
 
-    async def failed_pod_has_crashed(self):
-        """Wait until the failed member has a pod again, in which etcd has ended."""
+    async def pod_has_crashed(self, name):
+        """Wait until a member has a pod again, in which etcd has ended."""
 
         async def crashed():
-            pod = await self.admin.find("pods", self.failed, NAMESPACE)
+            pod = await self.admin.find("pods", name, NAMESPACE)
             if pod is None or "deletionTimestamp" in pod["metadata"]:
                 return False
             statuses = pod["status"].get("containerStatuses") or []
@@ -118,7 +118,7 @@ class Bench:
         await self.set_strategy(ON_DELETE)
         await self.settled()
         await self.kubectl("delete", "pod", self.failed)
-        await self.failed_pod_has_crashed()
+        await self.pod_has_crashed(self.failed)
         await self.set_strategy(HELD_BACK)
 
     def without_rights_on(self, resource):
@@ -173,7 +173,7 @@ async def _play(bench, row):
             assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE, command
     if row.only_reads:
         return
-    await bench.failed_pod_has_crashed()
+    await bench.pod_has_crashed(bench.failed)
     again, _ = await _plan(bench, row)
     assert again.pins is not None, again.refusals
     assert check.verdict is Verdict.REFUSE or check_of(again, row.check).verdict is Verdict.OK

@@ -20,13 +20,6 @@ BUILDERS = (
     "replace_etcd/models/advice_text.py",
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )
-NOT_CARRIED_OUT = {
-    "preflight.image_scripts._check_hooks": "needs an image with a preStop script",
-    "preflight.failed_member._has_peer_url": "its command has a placeholder for the URL",
-    "preflight.image_scripts._set": "needs members that run an image with scripts of its own",
-    "preflight.survivors.check_statuses": "needs a learner with a pod beside the failed member",
-}
-"""Ways out that no test carries out yet. Entries only leave this list."""
 
 
 @cache
@@ -88,13 +81,11 @@ def carried_out():
 
 
 def test_each_way_out_with_commands_is_carried_out_by_a_test():
-    assert sorted(built() - carried_out() - set(NOT_CARRIED_OUT)) == [], (
-        "add a Row or @carries_out: see tests/support/way_out.py"
-    )
+    assert sorted(built() - carried_out()) == [], "add a Row or @carries_out: see tests/support/way_out.py"
 
 
 def test_each_row_names_a_way_out_that_exists():
-    assert sorted((carried_out() | set(NOT_CARRIED_OUT)) - built()) == []
+    assert sorted(carried_out() - built()) == []
 
 
 def test_no_sentence_has_a_command_in_it():
