@@ -9,6 +9,7 @@ from tests.nodes.causes import status_of
 from tests.nodes.situation import Situation
 from tests.nodes.stage import CONTAINER, FAILED, eventually, setting
 
+OTHERS = ("kube-etcd-0", "kube-etcd-2")
 POD = "/spec/template/spec"
 ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
 NOT_CURED = "A replacement does not cure this."
@@ -139,9 +140,11 @@ async def bootstrapped_its_own_cluster(stage):
 
 
 async def forced_a_new_cluster(stage):
+    """The member has removed the other two from its list and tells them so, whereupon they stop."""
     async with started_once_with(stage, "--force-new-cluster"):
         pass
-    await eventually(lambda: stage.etcdctl("put", "key", "value"), "a write of the other two")
+    for other in OTHERS:
+        await stage.until_waiting("CrashLoopBackOff", other)
 
 
 async def own_cluster_has_more_data(stage):
@@ -193,7 +196,6 @@ SITUATIONS = [
     replaced("has-other-data", has_other_data, "has other data than the majority"),
     replaced("leads-with-other-data", leads_with_other_data, "has other data than the majority"),
     replaced("bootstrapped-its-own-cluster", bootstrapped_its_own_cluster, "another cluster", writes=False),
-    replaced("forced-a-new-cluster", forced_a_new_cluster, "leads a cluster of its own", writes=False),
     replaced("removed-by-hand", removed_by_hand, "it was removed from the cluster"),
     refused("out-of-memory", out_of_memory, "OOMKilled"),
     refused("unknown-flag", unknown_flag, "flag provided but not defined"),
@@ -246,5 +248,15 @@ SITUATIONS = [
     Situation(
         "own-cluster-has-more-data", own_cluster_has_more_data, "refused", ("would delete",), writes=False
     ),
-    Situation("two-are-damaged", two_are_damaged, "refused", ("the quorum is lost",), failed="kube-etcd-2"),
+    Situation(
+        "two-are-damaged", two_are_damaged, "refused", ("the quorum is lost",), also_failed=("kube-etcd-2",)
+    ),
+    Situation(
+        "forced-a-new-cluster",
+        forced_a_new_cluster,
+        "refused",
+        ("removed",),
+        writes=False,
+        also_failed=OTHERS,
+    ),
 ]

@@ -41,6 +41,8 @@ class Situation:
     writes: bool = True
     """Whether a writer runs from before the situation until the judgement."""
     failed: str = FAILED
+    also_failed: tuple[str, ...] = ()
+    """Further members that crash again and again: their restarts are not the product's doing."""
     user_cluster: str = NAMESPACE
     """Another namespace for a chart; the lab's writer and judge know only its own user cluster."""
     needs: tuple[str, ...] = ()
@@ -112,6 +114,7 @@ def broken_promises(situation, played, before, after):
         *(seen for seen in latest.values() if not seen.deleted),
         *sightings(after)[len(before.sightings) :],
     ]
+    since = [seen for seen in since if seen.pod not in situation.also_failed]
     if restarted := judge.restarts(since, situation.failed):
         wrong.append(f"survivors were restarted: {restarted}")
     if played.verdict == "replaced" and situation.user_cluster == NAMESPACE:
