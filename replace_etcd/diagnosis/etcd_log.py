@@ -149,7 +149,8 @@ def _log_without_identity(entries: list[_Entry]) -> LogFinding | None:
 
 def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
     """Find the most specific trouble among the warnings that are still current."""
-    logged = [entry for entry in entries if entry.level]
+    until_signal = takewhile(lambda entry: not _begins(entry, messages.SIGNALS), entries)
+    logged = [entry for entry in until_signal if entry.level]
     recoveries = [i for i, entry in enumerate(logged) if _begins(entry, messages.RECOVERIES)]
     current = logged[recoveries[-1] + 1 if recoveries else 0 :][-_CURRENT_ENTRIES:]
     peers = _beginning(current, messages.PEER_WARNINGS)

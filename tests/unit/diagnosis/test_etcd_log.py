@@ -239,6 +239,14 @@ def test_a_warning_counts_until_the_member_is_ready(message, trouble):
     assert read_log(zap("warn", message) + zap("info", "ready to serve client requests")) is None
 
 
+def test_a_warning_of_a_member_that_shuts_down_is_no_cause():
+    error = 'tls: "10.244.1.54" does not match any of DNSNames ["localhost"] (operation was canceled)'
+    rejection = zap("warn", "rejected connection on peer endpoint", error=error)
+    signal = zap("info", "received signal; shutting down")
+    assert read_log(rejection + signal).trouble is Trouble.CERTIFICATE
+    assert read_log(signal + rejection) is None
+
+
 @pytest.mark.parametrize(
     "unit", ["lookup ", 'failed to resolve "', "[", '{"a":', "a/", "\t", "1", "panic: x\n"]
 )
@@ -261,6 +269,7 @@ def phrases():
         messages.PEER_REJECTIONS,
         messages.CLOCK_WARNINGS,
         messages.EXITS,
+        messages.SIGNALS,
     )
     return {*listed, *messages.STARTS, *messages.RECOVERIES, *messages.CONSEQUENCES, messages.RESTART}.union(
         *beginnings
