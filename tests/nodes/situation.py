@@ -106,7 +106,9 @@ def broken_promises(situation, played, before, after):
     """What the run has made worse, from the lab's evidence before and after it; empty if nothing."""
     wrong = []
     gone = {member.id for member in before.members} - {member.id for member in after.members}
-    if played.verdict != "replaced" and (played.removed or gone):
+    # The lab takes the first member list that it gets, which may be that of a member with a cluster of its own.
+    is_of_one_cluster = min(len(before.members), len(after.members)) != 1
+    if played.verdict != "replaced" and (played.removed or (gone and is_of_one_cluster)):
         wrong.append(f"a member was removed, and the run ended as {played.verdict}: {played.reason}")
     # What happened to the pods while the situation was produced is not the product's doing.
     latest = {seen.pod: seen for seen in sightings(before)}
