@@ -379,7 +379,7 @@ STARTS = ("Running: ", "etcd Version: ", "configuring peer listeners")
 
 RESTART = "restarting local member"
 
-SIGNALS = ("received signal; shutting down", "received %s signal, shutting down")
+SIGNALS = ("received signal; shutting down", "received %v signal, shutting down")
 """From here on etcd cancels its own connections and lookups, and warns of each."""
 
 RECOVERIES = ("ready to serve client requests", "published local member", "raft.node: %x elected leader")
