@@ -352,7 +352,7 @@ async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, 
         filled = command.replace("=URL", f"={PEER_URL.format(failed.name)}")
         # etcd adds no member until its peers have been connected for five seconds.
         await until(lambda: succeeds(paste([filled], bench.lab.kubeconfig, tmp_path)))
-        assert (await bench.look.pins()).replica == bench.failed
+        assert check_of(await bench.look.plan(), "exactly one failed member").verdict is Verdict.OK
 
 
 @pytest.mark.needs("time")
