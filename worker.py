@@ -22,6 +22,7 @@ from activities.data_directory import DataDirectoryActivities
 from activities.dead_node import DeadNodeActivities
 from activities.discovery import DiscoveryActivities
 from activities.doctor import DoctorActivities
+from activities.etcd_health import SurveyActivities
 from activities.etcd_members import EtcdMemberActivities
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
@@ -35,33 +36,32 @@ from activities.restart import RestartActivities
 from activities.runs import RunActivities
 from activities.snapshot import SnapshotActivities
 from activities.stateful_set import StatefulSetActivities
-from activities.survey import SurveyActivities
 from activities.template_guard import GuardActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
 from activities.volume_claim import VolumeClaimActivities
-from replace_etcd import logs
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
 from replace_etcd.errors import ReplacementError
-from replace_etcd.kubernetes import admin_cluster
+from replace_etcd.kubernetes.client import admin_cluster
 from replace_etcd.monitoring.collector import collecting
 from replace_etcd.monitoring.gauges import serve_metrics
-from replace_etcd.process import leave_with
+from replace_etcd.runtime import logs
+from replace_etcd.runtime.process import run_and_exit
+from replace_etcd.runtime.token_bucket import TokenBucket
+from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
 from replace_etcd.step import options_of
 from replace_etcd.temporal import replacements, service
 from replace_etcd.temporal.task_queues import waits_of
-from replace_etcd.token_bucket import TokenBucket
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.worker_probe import WorkerProbe
 from workflows.deliver_audit import DeliverAudit
 from workflows.discover import DiscoverEtcd
 from workflows.doctor import DiagnoseWorker
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 from workflows.restore_interrupted import RestoreInterruptedReplacement
-from workflows.survey import SurveyEtcd
+from workflows.survey_etcd import SurveyEtcd
 
 STEPS = (
     PreflightActivities,
@@ -152,12 +152,12 @@ async def working(
             await asyncio.gather(steps.shutdown(), waits.shutdown())
 
 
-async def see_to_schedule(client: Client, settings: Settings, stop: asyncio.Event) -> None:
+async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Event) -> None:
     """Try until it is written: for up to a minute after its own start, Temporal takes no Schedule."""
     log, problem = structlog.get_logger(), None
     while not stop.is_set():
         try:
-            problem = await service.see_to_schedule(
+            problem = await service.ensure_schedule(
                 client, settings.task_queue, settings.janitor_interval_seconds, settings.admin_cluster
             )
             break
@@ -197,7 +197,7 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
             working(client, tools, interceptors),
             collecting(client, settings.task_queue, runtime),
         ):
-            await see_to_schedule(client, settings, stop)
+            await ensure_schedule(client, settings, stop)
             log.info(
                 "worker ready", task_queue=settings.task_queue, kubernetes=version, namespace=client.namespace
             )
@@ -248,4 +248,4 @@ def _allow_open_files() -> None:
 
 
 if __name__ == "__main__":
-    leave_with(main)
+    run_and_exit(main)

@@ -4,4 +4,4 @@ Every change is made by observing, acting if needed, and observing again. It is 
 so that a late attempt changes nothing.
 """
 
-from replace_etcd import released_modules  # noqa: F401 - makes the names of earlier releases importable
+import replace_etcd  # noqa: F401 - makes the names of earlier releases importable

@@ -5,7 +5,7 @@ retried, and the workflow keeps what was not delivered.
 """
 
 from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.models.orders import AuditOrder, Done
+from replace_etcd.models.steps import AuditInput, StepResult
 from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
@@ -17,13 +17,13 @@ class AuditActivities:
         self._tools = tools
 
     @step(attempt=10, total=20, waits=True)
-    async def append_audit_events(self, order: AuditOrder) -> Done:
+    async def append_audit_events(self, input: AuditInput) -> StepResult:
         """Append the events that are not there yet."""
         if self._tools.audit is None:
-            return Done(note="no audit is kept, because REPLACE_ETCD_AUDIT is empty")
-        events = [await self._with_who_started(event) for event in order.events]
+            return StepResult(note="no audit is kept, because REPLACE_ETCD_AUDIT is empty")
+        events = [await self._with_who_started(event) for event in input.events]
         appended = await self._tools.audit.append(events)
-        return Done(note=f"{appended} of {len(order.events)} events were new")
+        return StepResult(note=f"{appended} of {len(input.events)} events were new")
 
     async def _with_who_started(self, event: AuditEvent) -> AuditEvent:
         """Add Temporal's name for the client to a request that does not say who asks."""

@@ -1,17 +1,16 @@
 """Step 7 of the runbook: empty the data directory of the removed member, and no other.
 
 This step checks what only the API server and the survivors know. The command checks the rest by itself, inside the
-utility Pod (`replace_etcd/kubernetes/wipe.py`).
+utility Pod (`replace_etcd/kubernetes/pods/wipe.py`).
 """
 
 from replace_etcd.cluster import POD
 from replace_etcd.errors import CommandFailed, PreconditionFailed, UtilityPodGone, VolumeTaken
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.etcd.survivors import Survivors, output_of
-from replace_etcd.kubernetes.cordon import keep_cordoned
-from replace_etcd.kubernetes.pod_template import uses_claim
-from replace_etcd.kubernetes.utility_pod import CONTAINER, data_directory, log_directory
-from replace_etcd.kubernetes.wipe import (
+from replace_etcd.kubernetes.edits.cordon import keep_cordoned
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, log_directory
+from replace_etcd.kubernetes.pods.wipe import (
     OLD_DATA,
     REFUSALS,
     Mode,
@@ -19,7 +18,8 @@ from replace_etcd.kubernetes.wipe import (
     why_not_wiped,
     wipe_command,
 )
-from replace_etcd.models.orders import Done, UtilityPodOrder
+from replace_etcd.kubernetes.shapes.pod_template import uses_claim
+from replace_etcd.models.steps import StepResult, UtilityPodInput
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import step
@@ -42,7 +42,7 @@ class DataDirectoryActivities:
         self._survivors = Survivors(tools)
 
     @step(attempt=400, total=1800)
-    async def clean_data_directory(self, order: UtilityPodOrder) -> Done:
+    async def clean_data_directory(self, input: UtilityPodInput) -> StepResult:
         """Empty the directory, with its dot files, and check that it is empty.
 
         `PreconditionFailed` if a member with this name or peer URL is still listed (a data directory never serves two
@@ -50,45 +50,45 @@ class DataDirectoryActivities:
         `UtilityPodGone` without a utility Pod; `VolumeTaken` if a pod uses the volume that nobody deletes, because
         somebody uncordoned the node.
         """
-        pins = order.pins
+        target = input.target
         async with (
-            fenced(self._tools, order, defer=True) as attempt,
-            guarded_edit(self._tools, attempt, pins),
+            fenced(self._tools, input, defer=True) as attempt,
+            guarded_edit(self._tools, attempt, target),
         ):
-            if order.fence.run_id != order.fence.first_run_id:
+            if input.fence.run_id != input.fence.first_run_id:
                 # A reset may have forgotten the new member. Then the utility Pod is gone, which leads to a new plan.
-                await self._volume_must_be_free(order)
-            await keep_cordoned(self._tools, attempt, pins)
-            await self._must_be_removed(order)
-            await self._volume_must_be_free(order)
+                await self._volume_must_be_free(input)
+            await keep_cordoned(self._tools, attempt, target)
+            await self._must_be_removed(input)
+            await self._volume_must_be_free(input)
             await attempt.check_before_change()
             command = wipe_command(
-                pins,
+                target,
                 Mode.WIPE,
-                uid=order.utility_uid,
-                run=order.fence.first_run_id,
-                inode=order.member_inode,
+                uid=input.utility_uid,
+                run=input.fence.first_run_id,
+                inode=input.member_inode,
                 token=attempt.token,
             )
             answer = await self._tools.cluster.execute(
-                pins.user_cluster, self._utility_pod(order), CONTAINER, command, seconds=WIPE_SECONDS
+                target.user_cluster, self._utility_pod(input), CONTAINER, command, seconds=WIPE_SECONDS
             )
         if answer.exit_code in REFUSALS:
             raise PreconditionFailed(f"nothing was deleted: {why_not_wiped(answer)}")
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
-        kept = f"; its old data is in {old_data_on_volume(pins)}" if pins.keeps_old_data else ""
-        return Done(note=f"{pins.data_path} on {pins.claim} is empty{kept}")
+        kept = f"; its old data is in {old_data_on_volume(target)}" if target.keeps_old_data else ""
+        return StepResult(note=f"{target.data_path} on {target.claim} is empty{kept}")
 
-    async def _must_be_removed(self, order: UtilityPodOrder) -> None:
+    async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """A successor that somebody has added may be listed, as long as it has neither started nor any data."""
-        members, added = await self._survivors.members(order.pins), order.pins.added_member_id
-        must_leave_no_member(members, order.pins)
-        if is_listed(members, added) and belongs_to_member(await self._beginning_of_log(order), added):
+        members, added = await self._survivors.members(input.target), input.target.added_member_id
+        must_leave_no_member(members, input.target)
+        if is_listed(members, added) and belongs_to_member(await self._beginning_of_log(input), added):
             raise PreconditionFailed(f"the directory has data of member {added}: nothing was deleted")
 
-    async def _beginning_of_log(self, order: UtilityPodOrder) -> bytes:
-        pins, read = order.pins, bytearray()
+    async def _beginning_of_log(self, input: UtilityPodInput) -> bytes:
+        target, read = input.target, bytearray()
 
         async def keep(chunk: bytes) -> None:
             read.extend(chunk)
@@ -98,30 +98,32 @@ class DataDirectoryActivities:
             "-c",
             BEGINNING_OF_LOG,
             "sh",
-            data_directory(pins),
-            *filter(None, [log_directory(pins)]),
+            data_directory(target),
+            *filter(None, [log_directory(target)]),
         ]
-        pod = self._utility_pod(order)
+        pod = self._utility_pod(input)
         answer = await self._tools.cluster.stream(
-            pins.user_cluster, pod, CONTAINER, command, keep, seconds=READ_SECONDS, silence=READ_SECONDS
+            target.user_cluster, pod, CONTAINER, command, keep, seconds=READ_SECONDS, silence=READ_SECONDS
         )
         output_of("reading the log of etcd in the utility Pod", answer)
         return bytes(read)
 
-    async def _volume_must_be_free(self, order: UtilityPodOrder) -> None:
-        pins = order.pins
-        pods = await self._tools.cluster.find(POD, pins.user_cluster)
+    async def _volume_must_be_free(self, input: UtilityPodInput) -> None:
+        target = input.target
+        pods = await self._tools.cluster.find(POD, target.user_cluster)
         for pod in pods:
             metadata = pod["metadata"]
             on_node = pod["spec"].get("nodeName")
-            if uses_claim(pod, pins.claim) and on_node and metadata["uid"] != order.utility_uid:
+            if uses_claim(pod, target.claim) and on_node and metadata["uid"] != input.utility_uid:
                 error = PreconditionFailed if metadata.get("deletionTimestamp") else VolumeTaken
-                raise error(f"pod {metadata['name']} uses {pins.claim} on {on_node}, so nothing was deleted")
-        if all(pod["metadata"]["uid"] != order.utility_uid for pod in pods):
-            raise UtilityPodGone(f"pod {self._utility_pod(order)}, uid {order.utility_uid}, was deleted")
+                raise error(
+                    f"pod {metadata['name']} uses {target.claim} on {on_node}, so nothing was deleted"
+                )
+        if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
+            raise UtilityPodGone(f"pod {self._utility_pod(input)}, uid {input.utility_uid}, was deleted")
 
-    def _utility_pod(self, order: UtilityPodOrder) -> str:
-        return f"{self._tools.settings.utility_name_prefix}-{order.pins.ordinal}"
+    def _utility_pod(self, input: UtilityPodInput) -> str:
+        return f"{self._tools.settings.utility_name_prefix}-{input.target.ordinal}"
 
 
 def belongs_to_member(log: bytes, member_id: str) -> bool:

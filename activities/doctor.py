@@ -6,16 +6,14 @@ from importlib.metadata import PackageNotFoundError, version
 
 from replace_etcd.cluster import PDB, Object
 from replace_etcd.errors import Forbidden, ReplacementError
-from replace_etcd.kubernetes.config_maps import read_config_maps
-from replace_etcd.kubernetes.disruption_budget import usual_budget_name
-from replace_etcd.kubernetes.flag_in_config_map import copy_name, find_flag_anywhere
+from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.hosted_etcd import container_name, is_of_runbook, read_etcd
-from replace_etcd.kubernetes.pod_template import NotFound, container_index
-from replace_etcd.models.diagnosis import Diagnosed, DiagnosisRequest
-from replace_etcd.preflight.budget import find_budget
-from replace_etcd.preflight.health import check_health
-from replace_etcd.preflight.rights import (
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, read_etcd
+from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index
+from replace_etcd.models.doctor import DoctorRequest, DoctorResult
+from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
     Right,
@@ -27,9 +25,11 @@ from replace_etcd.preflight.rights import (
     with_names,
 )
 from replace_etcd.preflight.state import Findings
-from replace_etcd.preflight.which_etcd import find_stateful_set
+from replace_etcd.preflight.stateful_set.budget import find_budget
+from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import FIRST, step
+from replace_etcd.survey.one_etcd import check_health
 from replace_etcd.toolbox import Toolbox
 
 
@@ -40,7 +40,7 @@ class DoctorActivities:
         self._tools = tools
 
     @step(attempt=30, total=60, priority=FIRST)
-    async def diagnose(self, request: DiagnosisRequest) -> Diagnosed:
+    async def diagnose(self, request: DoctorRequest) -> DoctorResult:
         """Run every check; one that fails with an error is a finding, and the others still run."""
         findings = Findings()
         checks = [self._admin_cluster, self._rights, self._janitor, self._stop, self._settings]
@@ -53,7 +53,7 @@ class DoctorActivities:
                 name = check.__name__.strip("_").replace("_", " ")
                 way_out = "see the worker's log, and check its KUBECONFIG"
                 findings.refuse(name, f"could not be checked: {error}", way_out)
-        return Diagnosed(checks=findings.checks, host=host(), version=_version())
+        return DoctorResult(checks=findings.checks, host=host(), version=_version())
 
     async def _admin_cluster(self, findings: Findings, _: str) -> None:
         findings.ok("admin cluster", f"Kubernetes {await self._tools.cluster.version()} answers the worker")

@@ -14,21 +14,21 @@ from temporalio import activity
 from replace_etcd.audit.completion import complete_audit
 from replace_etcd.cluster import CONFIG_MAP, PDB, Object
 from replace_etcd.errors import Conflict, Forbidden, LockLost
-from replace_etcd.kubernetes.disruption_budget import backup_of, with_existing_owners
-from replace_etcd.models.orders import Done
-from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, Pins
-from replace_etcd.models.record import Record
-from replace_etcd.models.restoring import (
-    ProtectOrder,
+from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
+from replace_etcd.models.janitor import (
+    JanitorAction,
+    ProtectInput,
     RecordsFound,
     Restored,
     Search,
     TakenOver,
-    TakeOverOrder,
-    Verdict,
+    TakeOverInput,
 )
-from replace_etcd.preflight.rights import GRANT_LIST
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Backup, ReplacementTarget
+from replace_etcd.models.record import Record
+from replace_etcd.models.steps import StepResult
+from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
 from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_lease_end
 from replace_etcd.step import FIRST, step
@@ -36,10 +36,10 @@ from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
 VERDICTS = {
-    Chain.RUNNING: Verdict.RUNNING,
-    Chain.CLOSED: Verdict.INTERRUPTED,
-    Chain.SUCCEEDED_BY: Verdict.SUCCEEDED,
-    Chain.UNKNOWN: Verdict.UNKNOWN,
+    Chain.RUNNING: JanitorAction.RUNNING,
+    Chain.CLOSED: JanitorAction.INTERRUPTED,
+    Chain.SUCCEEDED_BY: JanitorAction.SUCCEEDED,
+    Chain.UNKNOWN: JanitorAction.UNKNOWN,
 }
 # In these phases a run waits for people or other runs, and the budget exists. No limit of a request is longer than
 # LONGEST_WAIT (replace_etcd/models/request.py).
@@ -65,46 +65,46 @@ class JanitorActivities:
         return RecordsFound(records=records, note=f"{len(records)} records", admin_cluster=admin_cluster)
 
     @step(attempt=150, total=900, priority=FIRST)
-    async def take_over_record(self, order: TakeOverOrder) -> TakenOver:
+    async def take_over_record(self, input: TakeOverInput) -> TakenOver:
         """Take over the record by compare-and-swap, once no change of its last holder can take effect any more.
 
         Done if this run has it. `LockLost`, without any change, if another run has taken it, if its run is still open,
         or if it has an outcome and no person has asked for it.
         """
         while True:
-            config_map, record = await self._read(order)
-            if record.first_run_id == order.fence.first_run_id:
+            config_map, record = await self._read(input)
+            if record.first_run_id == input.fence.first_run_id:
                 must_not_be_taken_by_hand(record)
                 return await self._taken_over(record)
-            await self._must_be_free(record, order)
+            await self._must_be_free(record, input)
             await wait_for_lease_end(record)
-            taken = self._for_this_run(record, order)
+            taken = self._for_this_run(record, input)
             data = record_data(self._tools, taken)
             with suppress(Conflict):  # the last attempt has just released it: read it again
                 await self._tools.cluster.replace(CONFIG_MAP, config_map | {"data": data})
                 return await self._taken_over(taken)
 
     @step(attempt=30, total=60, priority=FIRST)
-    async def protect_stuck_replacement(self, order: ProtectOrder) -> Done:
+    async def protect_stuck_replacement(self, input: ProtectInput) -> StepResult:
         """Log an error, and create the budget if there is none; this is always safe, and the record is not taken over.
 
         A budget that exists is left as it is.
         """
-        activity.logger.error(f"a replacement makes no progress: {order.why}")
+        activity.logger.error(f"a replacement makes no progress: {input.why}")
         config_map = await self._tools.cluster.get(
-            CONFIG_MAP, self._tools.settings.record, order.user_cluster
+            CONFIG_MAP, self._tools.settings.record, input.user_cluster
         )
         record = Record.from_data(config_map["data"]) if config_map else None
         if record is None or record.backup is None or record.backup.manifest is None:
-            return Done(note="the record has no backup of a budget")
+            return StepResult(note="the record has no backup of a budget")
         wanted = record.backup.manifest
         name = wanted["metadata"]["name"]
-        if await self._tools.cluster.get(PDB, name, order.user_cluster) is not None:
-            return Done(note=f"PodDisruptionBudget {name} exists")
+        if await self._tools.cluster.get(PDB, name, input.user_cluster) is not None:
+            return StepResult(note=f"PodDisruptionBudget {name} exists")
         manifest = await with_existing_owners(self._tools.cluster, wanted)
         with suppress(Conflict):  # somebody else has just created it
-            await self._tools.cluster.create(PDB, manifest, order.user_cluster)
-        return Done(note=f"PodDisruptionBudget {name} was created again")
+            await self._tools.cluster.create(PDB, manifest, input.user_cluster)
+        return StepResult(note=f"PodDisruptionBudget {name} was created again")
 
     async def _records(self, search: Search) -> list[Object]:
         settings = self._tools.settings
@@ -135,11 +135,11 @@ class JanitorActivities:
         except (ValidationError, KeyError) as error:
             why = f"ConfigMap {user_cluster}/{self._tools.settings.record} is no valid record ({error}); {BY_HAND}"
             activity.logger.error(why)
-            return Restored(user_cluster=user_cluster, verdict=Verdict.UNREADABLE, reason=why)
+            return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE, reason=why)
         if record.taken_by_hand:
-            return _found(user_cluster, record, Verdict.BY_HAND, f"by {record.taken_by_hand}")
+            return _found(user_cluster, record, JanitorAction.BY_HAND, f"by {record.taken_by_hand}")
         if record.outcome is not None:
-            return _found(user_cluster, record, Verdict.CONCLUDED, record.reason)
+            return _found(user_cluster, record, JanitorAction.CONCLUDED, record.reason)
         chain = await self._chain(record)
         idle = datetime.now(UTC) - record.updated_at
         if chain is not Chain.CLOSED and idle > self._longest_idle(record):
@@ -147,7 +147,7 @@ class JanitorActivities:
                 f"{record.workflow_id} has made no progress in phase {record.phase.value} for {_minutes(idle)};"
                 f" its run is {chain.value}"
             )
-            return _found(user_cluster, record, Verdict.STUCK, why)
+            return _found(user_cluster, record, JanitorAction.STUCK, why)
         return _found(user_cluster, record, VERDICTS[chain], record.reason)
 
     async def _chain(self, record: Record) -> Chain:
@@ -164,32 +164,32 @@ class JanitorActivities:
         limit = timedelta(seconds=self._tools.settings.stuck_after_seconds)
         return max(limit, LONGEST_WAIT) if record.phase in WAITING else limit
 
-    async def _read(self, order: TakeOverOrder) -> tuple[Object, Record]:
+    async def _read(self, input: TakeOverInput) -> tuple[Object, Record]:
         name = self._tools.settings.record
-        config_map = await self._tools.cluster.get(CONFIG_MAP, name, order.user_cluster)
+        config_map = await self._tools.cluster.get(CONFIG_MAP, name, input.user_cluster)
         if config_map is None:
             raise LockLost(
-                f"there is no record (ConfigMap {order.user_cluster}/{name}): its run has restored everything"
+                f"there is no record (ConfigMap {input.user_cluster}/{name}): its run has restored everything"
             )
         return config_map, Record.from_data(config_map["data"])
 
-    async def _must_be_free(self, record: Record, order: TakeOverOrder) -> None:
+    async def _must_be_free(self, record: Record, input: TakeOverInput) -> None:
         """Check again right before taking over: there may be a reset, a new run, or a person who goes on by hand."""
         must_not_be_taken_by_hand(record)
-        if record.first_run_id != order.from_first_run:
+        if record.first_run_id != input.from_first_run:
             raise LockLost(f"the record belongs to {record.workflow_id}, run {record.first_run_id}, now")
-        if record.outcome is not None and not order.by_hand:
+        if record.outcome is not None and not input.by_hand:
             raise LockLost(f"the record has an outcome now: {record.outcome.value}")
-        _pins_of(record)
+        _target_of(record)
         chain = await self._chain(record)
-        if chain is Chain.CLOSED or (chain is Chain.UNKNOWN and order.by_hand):
+        if chain is Chain.CLOSED or (chain is Chain.UNKNOWN and input.by_hand):
             return
         raise LockLost(f"run {record.first_run_id} of {record.workflow_id} is not closed: {chain.value}")
 
-    def _for_this_run(self, record: Record, order: TakeOverOrder) -> Record:
+    def _for_this_run(self, record: Record, input: TakeOverInput) -> Record:
         """Return the record with this run as its holder; what was done and what has to be restored stays in it."""
-        now, identity, fence = datetime.now(UTC), self._tools.temporal, order.fence
-        taken = f"taken over by hand: {order.by_hand}" if order.by_hand else ""
+        now, identity, fence = datetime.now(UTC), self._tools.temporal, input.fence
+        taken = f"taken over by hand: {input.by_hand}" if input.by_hand else ""
         return record.model_copy(
             update={
                 "temporal_cluster_id": identity.cluster_id,
@@ -211,27 +211,27 @@ class JanitorActivities:
         )
 
     async def _taken_over(self, record: Record) -> TakenOver:
-        pins = _pins_of(record)
+        target = _target_of(record)
         return TakenOver(
-            pins=pins,
-            backup=record.backup or await self._backup_in_the_budget(pins),
+            target=target,
+            backup=record.backup or await self._backup_in_the_budget(target),
             furthest=record.furthest,
             previous_run_ids=record.previous_run_ids,
             note=f"from run {record.previous_run_ids[-1]}, which had reached the phase {record.furthest.value}",
         )
 
-    async def _backup_in_the_budget(self, pins: Pins) -> Backup:
+    async def _backup_in_the_budget(self, target: ReplacementTarget) -> Backup:
         """Return the backup that a temporary budget has; a record that was deleted and created again has none."""
-        return backup_of(await self._tools.cluster.get(PDB, pins.pdb, pins.user_cluster), None)
+        return backup_of(await self._tools.cluster.get(PDB, target.pdb, target.user_cluster), None)
 
 
-def _pins_of(record: Record) -> Pins:
-    if record.pins is None:
+def _target_of(record: Record) -> ReplacementTarget:
+    if record.target is None:
         raise LockLost(f"the record is of an older release, and lacks the plan: {BY_HAND}")
-    return record.pins
+    return record.target
 
 
-def _found(user_cluster: str, record: Record, verdict: Verdict, reason: str) -> Restored:
+def _found(user_cluster: str, record: Record, verdict: JanitorAction, reason: str) -> Restored:
     fields = record.model_dump(include={"replica", "first_run_id", "phase", "furthest", "updated_at"})
     return Restored(
         user_cluster=user_cluster,

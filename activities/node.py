@@ -31,8 +31,7 @@ from replace_etcd.etcd.survivors import (
     Survivors,
     last_probe,
 )
-from replace_etcd.gather import gather
-from replace_etcd.kubernetes.cordon import (
+from replace_etcd.kubernetes.edits.cordon import (
     EXCLUSIVE,
     HOLDER_PREFIX,
     cordon,
@@ -42,24 +41,25 @@ from replace_etcd.kubernetes.cordon import (
     release_node,
     uncordon,
 )
-from replace_etcd.kubernetes.drain import Drain
-from replace_etcd.kubernetes.eviction import evict_until_decided
-from replace_etcd.kubernetes.nodes import is_planned_node
-from replace_etcd.kubernetes.patches import guarded_patch
-from replace_etcd.models.orders import (
-    Done,
-    DrainOrder,
-    EvictionOrder,
+from replace_etcd.kubernetes.edits.drain import Drain
+from replace_etcd.kubernetes.edits.eviction import evict_until_decided
+from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.placement.nodes import is_planned_node
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.steps import (
+    DrainInput,
+    EvictionInput,
     NodeTaken,
-    Order,
-    UncordonOrder,
-    WatchOrder,
+    StepInput,
+    StepResult,
+    UncordonInput,
+    WatchInput,
 )
-from replace_etcd.models.plan import Pins
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_while_waiting
+from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
@@ -76,7 +76,7 @@ class NodeActivities:
         self._survivors = Survivors(tools)
 
     @step(attempt=0, total=0, limit="hold", waits=True, interruptible=True, undo=("uncordon_node",))
-    async def take_node(self, order: Order) -> NodeTaken:
+    async def take_node(self, input: StepInput) -> NodeTaken:
         """Reserve the node for this replacement by compare-and-swap; waits while another one has it.
 
         It is released with the cordon. `NotYet` after a while, so that others get the worker's slot: more replacements
@@ -84,32 +84,32 @@ class NodeActivities:
         the edit of the StatefulSet is guarded during the wait. If the node is deleted, the next plan says what to do.
         """
         try:
-            return await self._wait_for_turn(order.pins, order)
+            return await self._wait_for_turn(input.target, input)
         except NodeGone as gone:
             return NodeTaken(waited=True, note=str(gone))
 
-    async def _wait_for_turn(self, pins: Pins, order: Order) -> NodeTaken:
+    async def _wait_for_turn(self, target: ReplacementTarget, input: StepInput) -> NodeTaken:
         waited = activity.info().attempt > 1
         turn_ends = time.monotonic() + TURN_SECONDS
         async with (
-            fenced(self._tools, order, defer=True) as attempt,
-            guarded_while_waiting(self._tools, attempt, pins),
+            fenced(self._tools, input, defer=True) as attempt,
+            guarded_while_waiting(self._tools, attempt, target),
         ):
-            while (other := await self._take(attempt, pins)) != pins.user_cluster:
+            while (other := await self._take(attempt, target)) != target.user_cluster:
                 await attempt.take_if_deferred()
                 if time.monotonic() > turn_ends:
-                    still = f"the replacement of {other} still has {pins.node}"
+                    still = f"the replacement of {other} still has {target.node}"
                     raise ApplicationError(
                         still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
                     )
                 if not (waited or attempt.namespace_is_gone):
                     send_event(self._tools, attempt.record)
                 waited = True
-                report_progress(f"waiting for {pins.node}, which the replacement of {other} has")
+                report_progress(f"waiting for {target.node}, which the replacement of {other} has")
                 with suppress(NotYet):
                     await self._tools.cluster.wait_for(
                         NODE,
-                        pins.node,
+                        target.node,
                         None,
                         lambda node: exclusive_holder(node) != other,
                         seconds=WATCH_SECONDS,
@@ -117,175 +117,183 @@ class NodeActivities:
         return NodeTaken(waited=waited, note="waited for another replacement" if waited else "")
 
     @step(attempt=60, total=400, undo=("uncordon_node",))
-    async def cordon_node(self, order: Order) -> Done:
+    async def cordon_node(self, input: StepInput) -> StepResult:
         """Cordon the node, with this user cluster as a holder; done if it is one."""
-        change = partial(cordon, adopt=order.pins.cordon_is_ours)
-        async with fenced(self._tools, order, defer=True) as attempt:
-            return Done(note=await self._patch(attempt, order.pins, change))
+        change = partial(cordon, adopt=input.target.cordon_is_ours)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            return StepResult(note=await self._patch(attempt, input.target, change))
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
-    async def uncordon_node(self, order: UncordonOrder) -> Done:
+    async def uncordon_node(self, input: UncordonInput) -> StepResult:
         """Remove this holder of the cordon; the last holder makes the node schedulable, if it was so before.
 
         Until the new member's pod was restarted, the node stays reserved: under the next replacement's cordon the pod
         could not start again, and its voter would be missing. A run that continues an earlier one releases every node
         that the user cluster has, because the pod may have moved since.
         """
-        async with fenced(self._tools, order, defer=True) as attempt:
-            change = partial(uncordon, keep_exclusive=order.keeps_it)
-            note = await self._patch(attempt, order.pins, change, may_be_gone=True)
-            if order.fence.goes_on:
-                note += await self._release_others(attempt, order.pins)
-        return Done(note=note)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            change = partial(uncordon, keep_exclusive=input.keeps_it)
+            note = await self._patch(attempt, input.target, change, may_be_gone=True)
+            if input.fence.goes_on:
+                note += await self._release_others(attempt, input.target)
+        return StepResult(note=note)
 
     @step(attempt=120, total=400, interruptible=True)
-    async def watch_failed_member(self, order: WatchOrder) -> Done:
+    async def watch_failed_member(self, input: WatchInput) -> StepResult:
         """Probe the failed member several times, while the budget still exists; read-only.
 
         The last probe is left to the eviction, and is the only one where Kubernetes has recorded the failure for long
         enough. `Recovered` if the member answers, `PreconditionFailed` if a survivor fails.
         """
-        pins = order.pins
-        left = await self._still_to_watch(order, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
-        if pins.is_proved_wrong:
-            await self._survivors.must_be_healthy(pins)
-            return Done(note=f"{pins.member_name} answers, and the majority has proved its data wrong")
+        target = input.target
+        left = await self._still_to_watch(input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
+        if target.is_proved_wrong:
+            await self._survivors.must_be_healthy(target)
+            return StepResult(
+                note=f"{target.member_name} answers, and the majority has proved its data wrong"
+            )
         if left > 0:
-            await self._survivors.must_still_fail(pins, seconds=left)
-            return Done(note=f"{pins.member_name} did not answer")
-        await self._survivors.must_be_healthy(pins)
-        return Done(note=f"{pins.member_name} has failed for long enough; the eviction probes it once more")
+            await self._survivors.must_still_fail(target, seconds=left)
+            return StepResult(note=f"{target.member_name} did not answer")
+        await self._survivors.must_be_healthy(target)
+        return StepResult(
+            note=f"{target.member_name} has failed for long enough; the eviction probes it once more"
+        )
 
     @step(attempt=120, total=400, interruptible=True, priority=FIRST)
-    async def evict_failed_pod(self, order: EvictionOrder) -> Done:
+    async def evict_failed_pod(self, input: EvictionInput) -> StepResult:
         """Probe the failed member once more, then evict its pod by uid; done when the eviction is accepted.
 
         It is deleted instead if nobody may change the budget, which refuses every eviction while a member is down.
 
         `Recovered` if the member answers, `PreconditionFailed` if anything else is not as in the plan.
         """
-        pins, began = order.pins, time.monotonic()
-        async with fenced(self._tools, order, defer=True) as attempt:
-            await self._check_before_eviction(order, began)
+        target, began = input.target, time.monotonic()
+        async with fenced(self._tools, input, defer=True) as attempt:
+            await self._check_before_eviction(input, began)
             eviction = await evict_until_decided(
-                partial(self._evict, attempt, pins),
-                partial(self._survivors.must_not_have_recovered, pins, seconds=LAST_PROBE_SECONDS),
+                partial(self._evict, attempt, target),
+                partial(self._survivors.must_not_have_recovered, target, seconds=LAST_PROBE_SECONDS),
             )
-            if not eviction.admitted and (pins.is_removed or pins.in_its_turn):
+            if not eviction.admitted and (target.is_removed or target.follows_earlier_removal):
                 # The strict budget, which protects the survivors now, would also block this eviction for ever.
-                await self._delete(pins)
+                await self._delete(target)
             elif not eviction.admitted:
                 raise ClusterError(eviction.status, "TooManyRequests", eviction.reason)
-        return Done(
-            note="the pod was gone already" if eviction.gone else f"pod {pins.replica}, uid {pins.pod_uid}"
+        return StepResult(
+            note="the pod was gone already"
+            if eviction.gone
+            else f"pod {target.replica}, uid {target.pod_uid}"
         )
 
-    async def _check_before_eviction(self, order: EvictionOrder, began: float) -> None:
-        pins, seen, now = order.pins, order.seen_to_fail_at, datetime.now(UTC)
+    async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
+        target, seen, now = input.target, input.seen_to_fail_at, datetime.now(UTC)
         if seen_just_now(seen, now, activity.info().attempt):
             await gather(  # at the same time, because there is no budget now
-                self._survivors.must_not_have_recovered(pins, seconds=last_probe(seen, now)),
-                recheck_before_change(self._tools, self._survivors, pins, moment=Moment.EVICTION),
+                self._survivors.must_not_have_recovered(target, seconds=last_probe(seen, now)),
+                recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
             )
         else:
-            left = await self._still_to_watch(order, began=began)
-            await self._survivors.must_still_fail(pins, seconds=left)
-            await recheck_before_change(self._tools, self._survivors, pins, moment=Moment.EVICTION)
+            left = await self._still_to_watch(input, began=began)
+            await self._survivors.must_still_fail(target, seconds=left)
+            await recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION)
 
-    async def _delete(self, pins: Pins) -> None:
+    async def _delete(self, target: ReplacementTarget) -> None:
         """Delete the failed pod, and no other that has its name."""
         grace = self._tools.settings.eviction_grace_seconds
-        await self._tools.cluster.delete(POD, pins.replica, pins.user_cluster, uid=pins.pod_uid, grace=grace)
+        await self._tools.cluster.delete(
+            POD, target.replica, target.user_cluster, uid=target.pod_uid, grace=grace
+        )
 
-    async def _evict(self, attempt: Attempt, pins: Pins) -> Eviction:
+    async def _evict(self, attempt: Attempt, target: ReplacementTarget) -> Eviction:
         await attempt.check_before_change()
         try:
-            if not pins.is_reconciled:
+            if not target.is_reconciled:
                 return await self._tools.cluster.evict(
-                    pins.user_cluster,
-                    pins.replica,
-                    uid=pins.pod_uid,
+                    target.user_cluster,
+                    target.replica,
+                    uid=target.pod_uid,
                     grace=self._tools.settings.eviction_grace_seconds,
                 )
-            await self._delete(pins)
+            await self._delete(target)
             return Eviction(admitted=True)
         except Conflict:
             # Another pod has the name: a successor with `existing`, or one that somebody else caused.
-            pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
-            if pod is not None and pod["metadata"]["uid"] == pins.pod_uid:
+            pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
+            if pod is not None and pod["metadata"]["uid"] == target.pod_uid:
                 raise PreconditionFailed(
-                    f"the API server refused the eviction of pod {pins.replica} as a conflict"
+                    f"the API server refused the eviction of pod {target.replica} as a conflict"
                 ) from None
             return Eviction(admitted=True, gone=True)
 
     @step(attempt=0, total=0, limit="drain", waits=True, interruptible=True)
-    async def drain_node(self, order: DrainOrder) -> Done:
+    async def drain_node(self, input: DrainInput) -> StepResult:
         """Evict the other pods on the node by kubectl's rules; pods that are gone are done.
 
         No other etcd pod is ever evicted. `DrainBlocked` if a pod may not be evicted at all; if a budget blocks one,
         the drain waits, as kubectl does.
         """
-        async with fenced(self._tools, order, defer=True) as attempt:
-            drain = Drain(self._tools, order, attempt)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            drain = Drain(self._tools, input, attempt)
             evicted = await drain.run()
-        return Done(note=f"evicted: {', '.join(evicted) or 'none'}")
+        return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}")
 
     @step(attempt=90, total=400, waits=True, interruptible=True)
-    async def wait_until_failed_pod_is_gone(self, order: Order) -> Done:
+    async def wait_until_failed_pod_is_gone(self, input: StepInput) -> StepResult:
         """Wait until the evicted pod has ended; read-only.
 
         The volume must be free before it is wiped. There need not be a successor: none is created while the claim is
         being deleted, which is noticed before the removal. `PreconditionFailed` if there is one that has a node.
         """
-        pins = order.pins
-        report_progress(f"waiting until pod {pins.replica} ({pins.pod_uid}) has ended")
-        async with explaining_timeout(self._tools, pins, pins.replica):
+        target = input.target
+        report_progress(f"waiting until pod {target.replica} ({target.pod_uid}) has ended")
+        async with explaining_timeout(self._tools, target, target.replica):
             successor = await self._tools.cluster.wait_for(
                 POD,
-                pins.replica,
-                pins.user_cluster,
-                lambda pod: pod is None or pod["metadata"]["uid"] != pins.pod_uid,
+                target.replica,
+                target.user_cluster,
+                lambda pod: pod is None or pod["metadata"]["uid"] != target.pod_uid,
                 seconds=EVICTED_SECONDS,
             )
-        must_be_unscheduled(successor, pins)
-        return Done()
+        must_be_unscheduled(successor, target)
+        return StepResult()
 
-    async def _still_to_watch(self, order: WatchOrder, *, began: float) -> float:
+    async def _still_to_watch(self, input: WatchInput, *, began: float) -> float:
         """How many seconds the member is still to be seen to fail: less what the preflight or Kubernetes has seen."""
-        pins, whole = order.pins, self._tools.settings.failure_probe_seconds
-        pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
-        recorded = recorded_seconds(pod, pins, self._tools.cluster.now())
+        target, whole = input.target, self._tools.settings.failure_probe_seconds
+        pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
+        recorded = recorded_seconds(pod, target, self._tools.cluster.now())
         info = activity.info()
         now = info.started_time + timedelta(seconds=time.monotonic() - began)
-        return min(still_to_watch(whole, order.silent_since, now, info.attempt), max(0.0, whole - recorded))
+        return min(still_to_watch(whole, input.silent_since, now, info.attempt), max(0.0, whole - recorded))
 
-    async def _take(self, attempt: Attempt, pins: Pins) -> str:
+    async def _take(self, attempt: Attempt, target: ReplacementTarget) -> str:
         """Reserve the node if nobody has; return the user cluster that has it then."""
 
         def decide(node: Object | None) -> Patch:
-            if node is None or node["metadata"]["uid"] != pins.node_uid:
-                raise NodeGone(f"node {pins.node} was deleted or re-created since the plan was made")
+            if node is None or node["metadata"]["uid"] != target.node_uid:
+                raise NodeGone(f"node {target.node} was deleted or re-created since the plan was made")
             if exclusive_holder(node):
                 return []
-            annotations = {**(node["metadata"].get("annotations") or {}), EXCLUSIVE: pins.user_cluster}
+            annotations = {**(node["metadata"].get("annotations") or {}), EXCLUSIVE: target.user_cluster}
             return [{"op": "add", "path": "/metadata/annotations", "value": annotations}]
 
         async with self._tools.questions:  # all that wait for the node learn at once that it is free
             return exclusive_holder(
-                await guarded_patch(self._tools, attempt, NODE, pins.node, None, change=decide)
+                await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
             )
 
-    async def _release_others(self, attempt: Attempt, pins: Pins) -> str:
+    async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> str:
         """Release the other nodes that this user cluster has; they are this run's, since there is one run at a time."""
         notes = ""
         for node in await self._tools.cluster.find(NODE):
             name, uid = node["metadata"]["name"], node["metadata"]["uid"]
-            held = HOLDER_PREFIX + pins.user_cluster in cordon_holders(node)
-            if name == pins.node or not (held or exclusive_holder(node) == pins.user_cluster):
+            held = HOLDER_PREFIX + target.user_cluster in cordon_holders(node)
+            if name == target.node or not (held or exclusive_holder(node) == target.user_cluster):
                 continue
             try:
                 await release_node(
-                    self._tools, attempt, pins.model_copy(update={"node": name, "node_uid": uid})
+                    self._tools, attempt, target.model_copy(update={"node": name, "node_uid": uid})
                 )
             except (Forbidden, Invalid) as error:  # the remaining compensations still have to run
                 notes += f"; {name} could not be released: {error}"
@@ -296,7 +304,7 @@ class NodeActivities:
     async def _patch(
         self,
         attempt: Attempt,
-        pins: Pins,
+        target: ReplacementTarget,
         change: Callable[[Object, str], tuple[Patch, str]],
         *,
         may_be_gone: bool = False,
@@ -306,15 +314,15 @@ class NodeActivities:
 
         def decide(node: Object | None) -> Patch:
             nonlocal note
-            if node is None or node["metadata"]["uid"] != pins.node_uid:
-                if not may_be_gone and not is_planned_node(node, pins):
+            if node is None or node["metadata"]["uid"] != target.node_uid:
+                if not may_be_gone and not is_planned_node(node, target):
                     raise PreconditionFailed(
-                        f"node {pins.node} was deleted or re-created since the plan was made"
+                        f"node {target.node} was deleted or re-created since the plan was made"
                     )
                 note = "nothing to do: the node was deleted"
                 return []
-            operations, note = change(node, HOLDER_PREFIX + pins.user_cluster)
+            operations, note = change(node, HOLDER_PREFIX + target.user_cluster)
             return operations
 
-        await guarded_patch(self._tools, attempt, NODE, pins.node, None, change=decide)
+        await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
         return note

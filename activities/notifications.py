@@ -9,7 +9,7 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models.notice import Notice
-from replace_etcd.models.orders import Done, NoticeOrder
+from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.step import HOUR, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
@@ -26,14 +26,14 @@ class NotificationActivities:
         self._tools = tools
 
     @step(attempt=30, total=HOUR, waits=True)
-    async def send_notification(self, order: NoticeOrder) -> Done:
+    async def send_notification(self, input: NoticeInput) -> StepResult:
         """Send the notice to every receiver; fails, to be retried, if one of them may still take it."""
         if self._tools.messenger is None:
-            return Done(note="nobody to notify: no receiver is set up")
+            return StepResult(note="nobody to notify: no receiver is set up")
         done = _done_before()
         if done:  # so that this attempt's own heartbeats have them, too
             report_progress(TAKEN + ", ".join(done))
-        notice = await self._with_who_asked(order.notice)
+        notice = await self._with_who_asked(input.notice)
         delivery = await self._tools.messenger.send(
             notice, but=[each.partition(GIVEN_UP)[0] for each in done]
         )
@@ -44,7 +44,7 @@ class NotificationActivities:
         report_progress(TAKEN + ", ".join(done))
         if again := {name: why for name, why in delivery.refused.items() if name not in final}:
             raise ApplicationError("; ".join(f"{name}: {why}" for name, why in again.items()))
-        return Done(note=_note(done))
+        return StepResult(note=_note(done))
 
     async def _with_who_asked(self, notice: Notice) -> Notice:
         """The run does not know it if its request names nobody, nor does the one that restores what it left."""

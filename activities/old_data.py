@@ -4,19 +4,19 @@ from temporalio import activity
 
 from replace_etcd.cluster import POD, CommandResult, Object
 from replace_etcd.errors import NotStarted, OutcomeUnknown, ReplacementError
-from replace_etcd.kubernetes import trial_pod
-from replace_etcd.kubernetes.data_directory import data_directory_in_container
-from replace_etcd.kubernetes.pod_template import NotFound
-from replace_etcd.kubernetes.utility_pod import CONTAINER
-from replace_etcd.kubernetes.wipe import (
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
     NOT_FOUND,
     old_data_directory,
     old_data_on_volume,
     why_not_wiped,
 )
-from replace_etcd.models.orders import Left, Order
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.steps import LeftInPlace, StepInput
 from replace_etcd.record.fence import fenced
 from replace_etcd.step import MONTH, step
 from replace_etcd.toolbox import Toolbox
@@ -32,51 +32,51 @@ class OldDataActivities:
         self._tools = tools
 
     @step(attempt=240, total=MONTH, waits=True)
-    async def delete_old_data(self, order: Order) -> Left:
+    async def delete_old_data(self, input: StepInput) -> LeftInPlace:
         """Delete the directory that is named after the removed member; nothing else uses that name.
 
         The replacement has succeeded by now, so data that cannot be deleted is reported as left, and holds nothing.
         """
-        pins = order.pins
+        target = input.target
         if activity.info().attempt > ATTEMPTS:
-            return _left(pins, f"{ATTEMPTS} attempts to delete it did not end")
-        async with fenced(self._tools, order, changes=False) as attempt:
+            return _left(target, f"{ATTEMPTS} attempts to delete it did not end")
+        async with fenced(self._tools, input, changes=False) as attempt:
             await attempt.check_before_change()
             attempt.settled()
             try:
-                answer = await self._delete(pins)
+                answer = await self._delete(target)
             except ReplacementError as error:
-                return _left(pins, str(error))
+                return _left(target, str(error))
         if answer.exit_code == NOT_FOUND:
-            return Left(note=f"there is no {old_data_on_volume(pins)}")
+            return LeftInPlace(note=f"there is no {old_data_on_volume(target)}")
         if answer.exit_code != 0:
-            return _left(pins, why_not_wiped(answer))
-        return Left(note=f"{old_data_on_volume(pins)} is deleted")
+            return _left(target, why_not_wiped(answer))
+        return LeftInPlace(note=f"{old_data_on_volume(target)} is deleted")
 
-    async def _delete(self, pins: Pins) -> CommandResult:
+    async def _delete(self, target: ReplacementTarget) -> CommandResult:
         """Use the new member's container if it has a shell and sees the directory, and otherwise a second Pod."""
         cluster, settings = self._tools.cluster, self._tools.settings
-        pod = await cluster.get(POD, pins.replica, pins.user_cluster)
+        pod = await cluster.get(POD, target.replica, target.user_cluster)
         if pod is None or not pod["spec"].get("nodeName"):
-            raise NotStarted(f"pod {pins.replica} is not on a node")
-        answer = await self._delete_in_member(pins, pod)
+            raise NotStarted(f"pod {target.replica} is not on a node")
+        answer = await self._delete_in_member(target, pod)
         if answer is not None and answer.exit_code == 0:
             return answer
-        if pins.claim_is_exclusive:
+        if target.claim_is_exclusive:
             raise NotStarted(
                 "the claim is ReadWriteOncePod, so no second Pod can mount it, and the etcd container cannot delete it"
             )
-        beside = pins.model_copy(update={"utility_node": pod["spec"]["nodeName"]})
-        await trial_pod.delete_left_over(cluster, settings, pins.user_cluster)
+        beside = target.model_copy(update={"utility_node": pod["spec"]["nodeName"]})
+        await trial_pod.delete_left_over(cluster, settings, target.user_cluster)
         async with trial_pod.started(cluster, trial_pod.trial_pod(beside, settings)) as second:
             trial_pod.must_run(second)
-            return await self._execute(second, CONTAINER, old_data_directory(pins))
+            return await self._execute(second, CONTAINER, old_data_directory(target))
 
-    async def _delete_in_member(self, pins: Pins, pod: Object) -> CommandResult | None:
+    async def _delete_in_member(self, target: ReplacementTarget, pod: Object) -> CommandResult | None:
         """Return None if the container has no shell, or its data directory is not named in the pod itself."""
         try:
-            directory = old_data_directory(pins, data_directory_in_container(pod, pins.container))
-            return await self._execute(pod, pins.container, directory)
+            directory = old_data_directory(target, data_directory_in_container(pod, target.container))
+            return await self._execute(pod, target.container, directory)
         except (
             NotFound,
             NotStarted,
@@ -91,6 +91,6 @@ class OldDataActivities:
         )
 
 
-def _left(pins: Pins, why: str) -> Left:
-    left = f"the old data stays in {old_data_on_volume(pins)}, and is no longer needed: {why}"
-    return Left(note=left, left=[left])
+def _left(target: ReplacementTarget, why: str) -> LeftInPlace:
+    left = f"the old data stays in {old_data_on_volume(target)}, and is no longer needed: {why}"
+    return LeftInPlace(note=left, left=[left])

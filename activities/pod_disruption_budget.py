@@ -13,7 +13,7 @@ from replace_etcd.cluster import PDB, Object, Patch
 from replace_etcd.errors import Conflict, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.failure_watch import seen_just_now
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.disruption_budget import (
+from replace_etcd.kubernetes.edits.disruption_budget import (
     STAYS_STRICT,
     backup_of,
     is_ours_to_restore,
@@ -26,12 +26,20 @@ from replace_etcd.kubernetes.disruption_budget import (
     temporary_annotations,
     with_existing_owners,
 )
-from replace_etcd.kubernetes.patches import guarded_patch
-from replace_etcd.kubernetes.stateful_set import read_stateful_set, stateful_set_name
-from replace_etcd.models.orders import BackedUp, BudgetDeleted, DeletionOrder, Done, Left, Order, PdbOrder
+from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
 from replace_etcd.models.phase import JOINING
-from replace_etcd.models.plan import Backup, Pins
-from replace_etcd.preflight.budget import must_keep_quorum
+from replace_etcd.models.plan import Backup, ReplacementTarget
+from replace_etcd.models.steps import (
+    BackedUp,
+    BudgetDeleted,
+    BudgetDeletionInput,
+    BudgetInput,
+    LeftInPlace,
+    StepInput,
+    StepResult,
+)
+from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import BEFORE_OTHERS, FIRST, step
 from replace_etcd.toolbox import Toolbox
@@ -48,20 +56,20 @@ class PodDisruptionBudgetActivities:
         self._survivors = Survivors(tools)
 
     @step(attempt=30, total=400)
-    async def back_up_pod_disruption_budget(self, order: Order) -> BackedUp:
+    async def back_up_pod_disruption_budget(self, input: StepInput) -> BackedUp:
         """Read the budget, without the fields that a server sets, and keep it in the record too.
 
         If an earlier run, which this one continues, has deleted or changed the budget, that run's backup is kept.
         """
-        async with fenced(self._tools, order, defer=True) as attempt:
-            budget, recorded = await self._read(order), None
+        async with fenced(self._tools, input, defer=True) as attempt:
+            budget, recorded = await self._read(input), None
             if budget is None or is_temporary(budget):
                 await attempt.take_if_deferred()
                 recorded = attempt.record.backup
             uid = budget["metadata"]["uid"] if budget else None
-            if uid != order.pins.pdb_uid and not is_ours_to_restore(budget, recorded):
+            if uid != input.target.pdb_uid and not is_ours_to_restore(budget, recorded):
                 raise PreconditionFailed(
-                    f"PodDisruptionBudget {order.pins.pdb} was deleted or re-created since the plan was made: uid {uid}"
+                    f"PodDisruptionBudget {input.target.pdb} was deleted or re-created since the plan was made: uid {uid}"
                 )
             backup = backup_of(budget, recorded)
             await attempt.write_down(backup=backup)
@@ -70,46 +78,46 @@ class PodDisruptionBudgetActivities:
         )
 
     @step(attempt=60, total=180, priority=BEFORE_OTHERS)
-    async def delete_pod_disruption_budget(self, order: DeletionOrder) -> BudgetDeleted:
+    async def delete_pod_disruption_budget(self, input: BudgetDeletionInput) -> BudgetDeleted:
         """Delete the budget that was backed up, by uid and version; done if it is gone.
 
         If this step had to wait for its turn, the member is watched once more here, while the budget still exists, and
         not during the eviction.
         """
-        async with fenced(self._tools, order, defer=True) as attempt:
-            seen = await self._watch_again(order)
-            deleted = await self._delete(attempt, order, lambda budget: may_be_deleted(budget, order))
+        async with fenced(self._tools, input, defer=True) as attempt:
+            seen = await self._watch_again(input)
+            deleted = await self._delete(attempt, input, lambda budget: may_be_deleted(budget, input))
             # Without a budget nobody is to wait for a lease: not even another run, or an older worker.
             await attempt.take_if_deferred()
             await attempt.end()
         return BudgetDeleted(note="" if deleted else "there is no budget", seen_to_fail_at=seen)
 
     @step(attempt=60, total=180, priority=FIRST)
-    async def protect_survivors(self, order: PdbOrder) -> Done:
+    async def protect_survivors(self, input: BudgetInput) -> StepResult:
         """Make a budget exist that admits no eviction; done if a temporary one exists.
 
         One that a controller writes again stays as it is, and has to keep a quorum of the pods.
         """
-        async with fenced(self._tools, order, defer=True) as attempt:
-            if order.pins.is_reconciled:
-                await must_keep_quorum(self._tools, order.pins)
-                return Done(note="left as it is, because its controller would undo a change")
-            budget = await self._make_strict(attempt, order)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            if input.target.is_reconciled:
+                await must_keep_quorum(self._tools, input.target)
+                return StepResult(note="left as it is, because its controller would undo a change")
+            budget = await self._make_strict(attempt, input)
         if not is_temporary(budget):
-            return Done(note="left as it is, because somebody else has created or changed it")
-        return Done(note="maxUnavailable: 0 until the new member is verified")
+            return StepResult(note="left as it is, because somebody else has created or changed it")
+        return StepResult(note="maxUnavailable: 0 until the new member is verified")
 
-    async def _make_strict(self, attempt: Attempt, order: PdbOrder) -> Object:
+    async def _make_strict(self, attempt: Attempt, input: BudgetInput) -> Object:
         """Create or patch the budget; return the one that exists then, which may be somebody else's."""
-        budget = await self._read(order)
+        budget = await self._read(input)
         if budget is None:
-            manifest = await self._strict_budget(order)
+            manifest = await self._strict_budget(input)
             await attempt.check_before_change()
-            return await self._tools.cluster.create(PDB, manifest, order.pins.user_cluster)
-        return await self._patch(attempt, order, lambda found: strict_patch(found, order), budget)
+            return await self._tools.cluster.create(PDB, manifest, input.target.user_cluster)
+        return await self._patch(attempt, input, lambda found: strict_patch(found, input), budget)
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
-    async def restore_pod_disruption_budget(self, order: PdbOrder) -> Left:
+    async def restore_pod_disruption_budget(self, input: BudgetInput) -> LeftInPlace:
         """Restore the budget with the spec of the backup; one that somebody else has changed is left as it is.
 
         The backup is the order's, or else the record's. If there was no budget, the result says so: a person may have
@@ -117,67 +125,69 @@ class PodDisruptionBudgetActivities:
         stays strict: a learner that is Ready counts as healthy, and the original would admit the eviction of one of the
         two voters.
         """
-        async with fenced(self._tools, order, defer=order.backup.manifest is not None) as attempt:
+        async with fenced(self._tools, input, defer=input.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
-                return Left(note="nothing to do: the namespace was deleted")
-            wanted = order.backup.manifest or await self._recorded(order, attempt)
-            if await self._may_lack_a_voter(order.pins, attempt):
+                return LeftInPlace(note="nothing to do: the namespace was deleted")
+            wanted = input.backup.manifest or await self._recorded(input, attempt)
+            if await self._may_lack_a_voter(input.target, attempt):
                 backup = Backup(manifest=wanted)
-                return await self._stay_strict(attempt, order.model_copy(update={"backup": backup}))
+                return await self._stay_strict(attempt, input.model_copy(update={"backup": backup}))
             if wanted is None:
-                deleted = await self._delete(attempt, order, is_temporary)
+                deleted = await self._delete(attempt, input, is_temporary)
                 note = "there was none before; the temporary one was deleted" if deleted else "there was none"
                 usual = self._tools.settings.stateful_set
                 had_one = (
-                    stateful_set_name(order.pins) == usual
+                    stateful_set_name(input.target) == usual
                 )  # other products than the runbook's may have none
-                is_missing = had_one and await self._read(order) is None
-                return Left(note=note, left=[missing_budget(order.pins.pdb)] if is_missing else [])
+                is_missing = had_one and await self._read(input) is None
+                return LeftInPlace(note=note, left=[missing_budget(input.target.pdb)] if is_missing else [])
             wanted = await with_existing_owners(self._tools.cluster, wanted)
-            budget = await self._read(order)
+            budget = await self._read(input)
             if budget is None:
                 await attempt.check_before_change()
-                budget = await self._tools.cluster.create(PDB, wanted, order.pins.user_cluster)
-            budget = await self._patch(attempt, order, lambda found: restoring_patch(found, wanted), budget)
+                budget = await self._tools.cluster.create(PDB, wanted, input.target.user_cluster)
+            budget = await self._patch(attempt, input, lambda found: restoring_patch(found, wanted), budget)
         if budget["spec"] == wanted["spec"]:
-            return Left(note=f"{wanted['spec']}")
-        left = f"PodDisruptionBudget {order.pins.pdb} was changed by somebody else, and is left as it is"
-        return Left(note=f"{budget['spec']}", left=[left])
+            return LeftInPlace(note=f"{wanted['spec']}")
+        left = f"PodDisruptionBudget {input.target.pdb} was changed by somebody else, and is left as it is"
+        return LeftInPlace(note=f"{budget['spec']}", left=[left])
 
-    async def _stay_strict(self, attempt: Attempt, order: PdbOrder) -> Left:
-        if not is_temporary(await self._make_strict(attempt, order)):
-            return Left(note="somebody else has created or changed the budget")
-        return Left(note="maxUnavailable: 0", left=[STAYS_STRICT.format(order.pins.pdb)])
+    async def _stay_strict(self, attempt: Attempt, input: BudgetInput) -> LeftInPlace:
+        if not is_temporary(await self._make_strict(attempt, input)):
+            return LeftInPlace(note="somebody else has created or changed the budget")
+        return LeftInPlace(note="maxUnavailable: 0", left=[STAYS_STRICT.format(input.target.pdb)])
 
-    async def _may_lack_a_voter(self, pins: Pins, attempt: Attempt) -> bool:
+    async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
         """Whether the new member was added and is no voter yet, or the survivors do not answer.
 
         It does not matter where nobody may change the budget.
         """
-        if attempt.furthest not in JOINING or pins.is_reconciled:
+        if attempt.furthest not in JOINING or target.is_reconciled:
             return False
         try:
-            members = await self._survivors.members(pins)
+            members = await self._survivors.members(target)
         except ReplacementError:
             return True
-        voters = [each for each in members if each.started and not each.learner and each.id != pins.member_id]
-        return len(voters) != pins.voters
+        voters = [
+            each for each in members if each.started and not each.learner and each.id != target.member_id
+        ]
+        return len(voters) != target.voters
 
-    async def _watch_again(self, order: DeletionOrder) -> datetime | None:
+    async def _watch_again(self, input: BudgetDeletionInput) -> datetime | None:
         """Watch the member again if the last watch ended too long ago, unless the budget is gone; return the end."""
-        seen = order.seen_to_fail_at
+        seen = input.seen_to_fail_at
         if seen is None or seen_just_now(seen, datetime.now(UTC), attempt=1, within=FRESH_SECONDS):
             return None
-        if await self._read(order) is None:
+        if await self._read(input) is None:
             return None
         seconds = self._tools.settings.failure_probe_seconds
-        await self._survivors.must_still_fail(order.pins, seconds=seconds)
+        await self._survivors.must_still_fail(input.target, seconds=seconds)
         return datetime.now(UTC)
 
-    async def _delete(self, attempt: Attempt, order: Order, may: Callable[[Object], bool]) -> bool:
+    async def _delete(self, attempt: Attempt, input: StepInput, may: Callable[[Object], bool]) -> bool:
         """Delete the budget in the version that was read, if `may` allows it; its controller often changes it."""
         for _ in range(TRIES):
-            budget = await self._read(order)
+            budget = await self._read(input)
             if budget is None or not may(budget):
                 return False
             metadata = budget["metadata"]
@@ -191,38 +201,38 @@ class PodDisruptionBudgetActivities:
                     version=metadata["resourceVersion"],
                 )
                 return True
-        raise NotYet(f"PodDisruptionBudget {order.pins.pdb} changes too often to be deleted")
+        raise NotYet(f"PodDisruptionBudget {input.target.pdb} changes too often to be deleted")
 
     async def _patch(
-        self, attempt: Attempt, order: Order, change: Callable[[Object], Patch], budget: Object
+        self, attempt: Attempt, input: StepInput, change: Callable[[Object], Patch], budget: Object
     ) -> Object:
         """Patch the budget that was just read; if somebody has just deleted it, the next attempt creates it again."""
 
         def decide(found: Object | None) -> Patch:
             return [] if found is None else change(found)
 
-        name, namespace = order.pins.pdb, order.pins.user_cluster
+        name, namespace = input.target.pdb, input.target.user_cluster
         patched = await guarded_patch(self._tools, attempt, PDB, name, namespace, change=decide, found=budget)
         if patched is None:
             raise NotYet(f"somebody deleted PodDisruptionBudget {name} before it could be changed")
         return patched
 
-    async def _strict_budget(self, order: PdbOrder) -> Object:
+    async def _strict_budget(self, input: BudgetInput) -> Object:
         """Return the budget of the backup, or a new one for the StatefulSet's pods, that admits no eviction."""
-        if order.backup.manifest is not None:
-            base = await with_existing_owners(self._tools.cluster, order.backup.manifest)
+        if input.backup.manifest is not None:
+            base = await with_existing_owners(self._tools.cluster, input.backup.manifest)
             selector = base["spec"]["selector"]
         else:
             base = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget"}
-            base["metadata"] = {"name": order.pins.pdb, "namespace": order.pins.user_cluster}
-            selector = (await read_stateful_set(self._tools, order.pins))["spec"]["selector"]
-        annotations = {**(base["metadata"].get("annotations") or {}), **temporary_annotations(order)}
+            base["metadata"] = {"name": input.target.pdb, "namespace": input.target.user_cluster}
+            selector = (await read_stateful_set(self._tools, input.target))["spec"]["selector"]
+        annotations = {**(base["metadata"].get("annotations") or {}), **temporary_annotations(input)}
         metadata = base["metadata"] | {"annotations": annotations}
         return base | {"metadata": metadata, "spec": strict_spec(selector)}
 
-    async def _recorded(self, order: Order, attempt: Attempt) -> Object | None:
+    async def _recorded(self, input: StepInput, attempt: Attempt) -> Object | None:
         """Return the backup of an earlier run, from the record or from its temporary budget."""
-        return backup_of(await self._read(order), attempt.record.backup).manifest
+        return backup_of(await self._read(input), attempt.record.backup).manifest
 
-    async def _read(self, order: Order) -> Object | None:
-        return await self._tools.cluster.get(PDB, order.pins.pdb, order.pins.user_cluster)
+    async def _read(self, input: StepInput) -> Object | None:
+        return await self._tools.cluster.get(PDB, input.target.pdb, input.target.user_cluster)

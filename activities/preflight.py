@@ -8,30 +8,30 @@ from dataclasses import replace
 
 from temporalio import activity
 
-from replace_etcd.gather import gather
 from replace_etcd.models.etcd_diagnosis import Cause
-from replace_etcd.models.orders import Preflighted
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.admission import admit_pods
-from replace_etcd.preflight.client_pod import choose_client_endpoint
+from replace_etcd.models.steps import PreflightResult
+from replace_etcd.preflight.credentials.rights import check_rights
+from replace_etcd.preflight.credentials.root_identity import choose_client_endpoint
 from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
-from replace_etcd.preflight.new_member import check_new_member
 from replace_etcd.preflight.node import check_node
 from replace_etcd.preflight.objects import check_admin_cluster, check_objects
-from replace_etcd.preflight.plan import TRIES, pins_of, plan_of, run_checks, summary
+from replace_etcd.preflight.plan import TRIES, plan_of, run_checks, summary, target_of
+from replace_etcd.preflight.pods.admission import admit_pods
 from replace_etcd.preflight.read_once import read_once
-from replace_etcd.preflight.rights import check_rights
-from replace_etcd.preflight.rollout import check_rollout
 from replace_etcd.preflight.state import (
     Findings,
     PreflightState,
 )
+from replace_etcd.preflight.stateful_set.new_member import check_new_member
+from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from replace_etcd.preflight.trial import (
     delete_left_over_trial,
     name_files_of_full_volume,
     try_image_and_volume,
 )
+from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
@@ -43,7 +43,7 @@ class PreflightActivities:
         self._tools = tools
 
     @step(attempt=90, total=600, interruptible=True)
-    async def preflight(self, request: ReplacementRequest) -> Preflighted:
+    async def preflight(self, request: ReplacementRequest) -> PreflightResult:
         """Run every check; the plan has pins only if nothing refuses."""
         findings = Findings()
         info = activity.info()
@@ -56,18 +56,18 @@ class PreflightActivities:
             patient=info.attempt < TRIES,
         )
         await run_checks(state, check_admin_cluster, delete_left_over_trial, check_objects, check_etcd)
-        pins = None
+        target = None
         if findings.may_go_on:  # the other checks run while the failed member is watched
-            _, pins = await gather(run_checks(state, check_silence), _check_the_rest(state))
+            _, target = await gather(run_checks(state, check_silence), _check_the_rest(state))
         else:  # a missing right may be the reason
             await run_checks(state, check_rights)
         if findings.refused and state.cause is Cause.VOLUME_FULL:
             await name_files_of_full_volume(state)
-        pins = None if findings.refused else pins
-        return Preflighted(plan=plan_of(state, pins), note=summary(findings.checks))
+        target = None if findings.refused else target
+        return PreflightResult(plan=plan_of(state, target), note=summary(findings.checks))
 
 
-async def _check_the_rest(state: PreflightState) -> Pins | None:
+async def _check_the_rest(state: PreflightState) -> ReplacementTarget | None:
     """Return the pins, unless a check has refused before the Pods of the run could be tried."""
     others = (
         check_rights,
@@ -80,7 +80,7 @@ async def _check_the_rest(state: PreflightState) -> Pins | None:
     await run_checks(state, *others)
     if state.findings.refused:
         return None
-    pins = await admit_pods(state, pins_of(state))
+    target = await admit_pods(state, target_of(state))
     if not state.joins_only and not state.findings.refused:
-        await try_image_and_volume(state, pins)
-    return pins
+        await try_image_and_volume(state, target)
+    return target

@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 
 from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.errors import Conflict, LockLost
-from replace_etcd.kubernetes.flag_copy import give_up_copy
-from replace_etcd.models.orders import ClosingOrder, Done, Order
+from replace_etcd.kubernetes.edits.flag_copy import give_up_copy
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
 from replace_etcd.record.config_map import new_record, record_data
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
@@ -32,48 +32,48 @@ class RecordActivities:
         self._tools = tools
 
     @step(attempt=60, total=400, undo=("delete_replacement_record",))
-    async def claim_replacement_record(self, order: Order) -> Done:
+    async def claim_replacement_record(self, input: StepInput) -> StepResult:
         """Create the record, take over the one of a run that the plan names, or find that it is this run's.
 
         `LockLost`, without any change, if another replacement has it.
         """
-        manifest = new_record(self._tools, order)
+        manifest = new_record(self._tools, input)
         try:
-            created = await self._tools.cluster.create(CONFIG_MAP, manifest, order.pins.user_cluster)
+            created = await self._tools.cluster.create(CONFIG_MAP, manifest, input.target.user_cluster)
         except Conflict:
-            return await self._find_or_take_over(order, manifest)
+            return await self._find_or_take_over(input, manifest)
         record = Record.from_data(created["data"])
-        self._tools.records[order.pins.user_cluster] = created, record
+        self._tools.records[input.target.user_cluster] = created, record
         send_event(self._tools, record)
-        return Done(note=f"ConfigMap {order.pins.user_cluster}/{self._tools.settings.record} created")
+        return StepResult(note=f"ConfigMap {input.target.user_cluster}/{self._tools.settings.record} created")
 
     @step(attempt=90, priority=FIRST)
-    async def close_replacement_record(self, order: ClosingOrder) -> Done:
+    async def close_replacement_record(self, input: ClosingInput) -> StepResult:
         """Write how the replacement ended and why; the record stays for the run that continues it, and is released."""
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, input) as attempt:
             await attempt.check_before_change()
-            config_map, record = await self._read(order)
-            ended = {"outcome": order.outcome, "reason": order.reason, "until": datetime.now(UTC)}
+            config_map, record = await self._read(input)
+            ended = {"outcome": input.outcome, "reason": input.reason, "until": datetime.now(UTC)}
             closed = record.model_copy(update=ended)
             await self._tools.cluster.replace(
                 CONFIG_MAP, config_map | {"data": record_data(self._tools, closed)}
             )
-            send_event(self._tools, closed, order.outcome)
-        return Done(note=order.reason)
+            send_event(self._tools, closed, input.outcome)
+        return StepResult(note=input.reason)
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
-    async def delete_replacement_record(self, order: Order) -> Done:
+    async def delete_replacement_record(self, input: StepInput) -> StepResult:
         """Delete the record, in the version that nobody holds: no attempt of this run can still act.
 
         The copy of a ConfigMap goes before it, now that no pod starts with it any more.
         """
-        must_know_earlier_changes(order)
-        attempt = Attempt(self._tools, order)
-        if order.pins.user_cluster not in self._tools.records and await self._get(order) is None:
-            await give_up_copy(self._tools, order.pins)
-            return Done(note="there was no record")
+        must_know_earlier_changes(input)
+        attempt = Attempt(self._tools, input)
+        if input.target.user_cluster not in self._tools.records and await self._get(input) is None:
+            await give_up_copy(self._tools, input.target)
+            return StepResult(note="there was no record")
         config_map, record = await attempt.wait_for_turn()
-        await give_up_copy(self._tools, order.pins)
+        await give_up_copy(self._tools, input.target)
         metadata = config_map["metadata"]
         await self._tools.cluster.delete(
             CONFIG_MAP,
@@ -82,17 +82,17 @@ class RecordActivities:
             uid=metadata["uid"],
             version=metadata["resourceVersion"],
         )
-        undone = order.fence.phase is Phase.ROLLING_BACK
+        undone = input.fence.phase is Phase.ROLLING_BACK
         send_event(self._tools, record, Outcome.ROLLED_BACK if undone else Outcome.REPLACED)
-        return Done()
+        return StepResult()
 
-    async def _find_or_take_over(self, order: Order, manifest: Object) -> Done:
+    async def _find_or_take_over(self, input: StepInput, manifest: Object) -> StepResult:
         wanted = Record.from_data(manifest["data"])
-        config_map, record = await self._read(order)
+        config_map, record = await self._read(input)
         must_not_be_taken_by_hand(record)
         if record.belongs_to(*wanted.chain):
-            return Done(note="the record belongs to this replacement already")
-        if record.first_run_id not in order.fence.previous_run_ids:
+            return StepResult(note="the record belongs to this replacement already")
+        if record.first_run_id not in input.fence.previous_run_ids:
             raise LockLost(
                 f"another replacement is under way: {record.workflow_id} is in phase {record.phase.value} since "
                 f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {self._tools.settings.record})"
@@ -102,13 +102,15 @@ class RecordActivities:
         inherited = Record.model_validate(wanted.model_dump() | kept)
         data = record_data(self._tools, inherited)
         await self._tools.cluster.replace(CONFIG_MAP, config_map | {"data": data})
-        return Done(note=f"taken over from {record.workflow_id}, run {record.first_run_id}")
+        return StepResult(note=f"taken over from {record.workflow_id}, run {record.first_run_id}")
 
-    async def _read(self, order: Order) -> tuple[Object, Record]:
-        config_map = await self._get(order)
+    async def _read(self, input: StepInput) -> tuple[Object, Record]:
+        config_map = await self._get(input)
         if config_map is None:
             raise LockLost(f"somebody deleted the record (ConfigMap {self._tools.settings.record})")
         return config_map, Record.from_data(config_map["data"])
 
-    async def _get(self, order: Order) -> Object | None:
-        return await self._tools.cluster.get(CONFIG_MAP, self._tools.settings.record, order.pins.user_cluster)
+    async def _get(self, input: StepInput) -> Object | None:
+        return await self._tools.cluster.get(
+            CONFIG_MAP, self._tools.settings.record, input.target.user_cluster
+        )

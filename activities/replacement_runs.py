@@ -9,13 +9,13 @@ from temporalio.client import Client
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from replace_etcd.errors import NotYet
-from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuestion, RunningReplacements
-from replace_etcd.models.orders import RunQuestion
+from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import RunReference
 from replace_etcd.step import step
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.answers import REPLACEMENT_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 TURN_SECONDS = 60.0
@@ -29,7 +29,7 @@ class ReplacementRunActivities:
         self._admin_cluster = admin_cluster
 
     @step(attempt=30, total=120)
-    async def find_running_replacements(self, question: RunningQuestion) -> RunningReplacements:
+    async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
         """Find the replacements of these user clusters that are running now."""
         query = f"WorkflowType = '{replacements.WORKFLOW}' AND ExecutionStatus = 'Running'"
         prefix = prefix_of(REPLACEMENT_PREFIX, self._admin_cluster)
@@ -47,7 +47,7 @@ class ReplacementRunActivities:
         )
 
     @step(attempt=2 * TURN_SECONDS, waits=True)
-    async def wait_for_replacement(self, question: RunQuestion) -> ReplacementEnded:
+    async def wait_for_replacement(self, question: RunReference) -> ReplacementEnded:
         """Wait until a replacement has ended, however long people take to answer it.
 
         `NotYet` after a while, so that others get the worker's slot: the replacement itself may need one to end.

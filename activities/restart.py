@@ -9,7 +9,6 @@ import asyncio
 import time
 from collections.abc import Sequence
 
-from replace_etcd.backoff import pause_after
 from replace_etcd.cluster import CLAIM, NODE, POD, Object
 from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout, with_way_out
 from replace_etcd.errors import NotYet, PreconditionFailed
@@ -17,20 +16,21 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors, output_of
 from replace_etcd.etcd.template import StatefulSetTemplate
-from replace_etcd.kubernetes.cordon import release_node
-from replace_etcd.kubernetes.pod_template import is_ready
-from replace_etcd.kubernetes.scheduling import obstacles
-from replace_etcd.kubernetes.stateful_set import (
+from replace_etcd.kubernetes.edits.cordon import release_node
+from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
     on_delete_stays,
     pods_of,
     read_stateful_set,
 )
-from replace_etcd.models.orders import Done, Left, NewMemberOrder, Order
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.placement.scheduling import obstacles
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
@@ -49,141 +49,143 @@ class RestartActivities:
         self._template = StatefulSetTemplate(tools)
 
     @step(attempt=300, total=1800, waits=True)
-    async def restart_replaced_pod(self, order: NewMemberOrder) -> Done:
+    async def restart_replaced_pod(self, input: NewMemberInput) -> StepResult:
         """Delete each pod that carries `existing`, by uid, and wait for its voter; done where none carries it.
 
         After it nothing needs the node any more: it is given up.
         """
-        pins = order.pins
+        target = input.target
         restarted = []
         async with (
-            fenced(self._tools, order, defer=True) as attempt,
-            guarded_edit(self._tools, attempt, pins, flag=False),
+            fenced(self._tools, input, defer=True) as attempt,
+            guarded_edit(self._tools, attempt, target, flag=False),
         ):
-            stateful_set = await read_stateful_set(self._tools, pins)
-            if flag_of(stateful_set, pins) == pins.flag.existing:
-                await release_node(self._tools, attempt, pins)
+            stateful_set = await read_stateful_set(self._tools, target)
+            if flag_of(stateful_set, target) == target.flag.existing:
+                await release_node(self._tools, attempt, target)
                 own = (
                     "the template was not edited"
-                    if pins.joins_by_itself
+                    if target.joins_by_itself
                     else "existing is the template's own flag"
                 )
-                return Done(note=f"{own}: nothing to restart")
+                return StepResult(note=f"{own}: nothing to restart")
             # Or the pod would get `existing` again.
-            stateful_set = await self._template.wait_until_observed(stateful_set, pins)
+            stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
             nodes: dict[str, Object | None] = {}
             for pod in pods:
-                if flag_in_pod(pod, pins) == pins.flag.existing:
+                if flag_in_pod(pod, target) == target.flag.existing:
                     nodes[pod["spec"].get("nodeName")] = await self._wait_for_node(pod)
-                    voters = await self._wait_for_all(pins, stateful_set, pods)
-                    await self._restart(attempt, pins, pod, voters)
+                    voters = await self._wait_for_all(target, stateful_set, pods)
+                    await self._restart(attempt, target, pod, voters)
                     restarted.append(pod["metadata"]["name"])
-            await self._wait_for_all(pins, stateful_set, pods)
-            await release_node(self._tools, attempt, pins, found=nodes.get(pins.node))
-        return Done(note=f"restarted: {', '.join(restarted) or 'none'}")
+            await self._wait_for_all(target, stateful_set, pods)
+            await release_node(self._tools, attempt, target, found=nodes.get(target.node))
+        return StepResult(note=f"restarted: {', '.join(restarted) or 'none'}")
 
     @step(attempt=180, waits=True, gives_back=True, priority=FIRST)
-    async def replace_pod_with_wrong_flag(self, order: Order) -> Left:
+    async def replace_pod_with_wrong_flag(self, input: StepInput) -> LeftInPlace:
         """Compensation: a pod that was re-created with `existing` is deleted, so that its successor is as before.
 
         One that serves again is restarted as on the way forward, and left where that would cost a voter that is needed.
         Done where the pod carries the old flag: idempotent by what the pod says.
         """
-        pins = order.pins
-        if pins.flag.existing == pins.flag.original:
-            return Left(note="the flag was existing before")
-        async with fenced(self._tools, order) as attempt:
+        target = input.target
+        if target.flag.existing == target.flag.original:
+            return LeftInPlace(note="the flag was existing before")
+        async with fenced(self._tools, input) as attempt:
             try:
-                stateful_set = await read_stateful_set(self._tools, pins)
+                stateful_set = await read_stateful_set(self._tools, target)
             except PreconditionFailed:
-                return Left(note="nothing to do: the StatefulSet is not there any more")
-            done = await self._replace(attempt, pins, stateful_set)
-            serving = await self._template.restore_strategy(attempt, pins)
+                return LeftInPlace(note="nothing to do: the StatefulSet is not there any more")
+            done = await self._replace(attempt, target, stateful_set)
+            serving = await self._template.restore_strategy(attempt, target)
         left = [*done.left, *([on_delete_stays(serving)] if serving else [])]
         return done.model_copy(update={"left": left})
 
-    async def _replace(self, attempt: Attempt, pins: Pins, stateful_set: Object) -> Left:
-        if not _makes_pod(stateful_set, pins):
-            return Left(note="nothing to do: the StatefulSet would not re-create the pod")
-        pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
-        if pod is not None and flag_in_pod(pod, pins) != pins.flag.existing:
-            return Left(note="the pod has the original flag")
-        if (flag := flag_of(stateful_set, pins)) != pins.flag.original:
-            why = f"{pins.replica} is not replaced: its successor would carry {flag}, which somebody else has set"
-            return Left(note=why, left=[why])
-        if pod is not None and await self._survivors.may_serve(pins, pod):
-            return await self._restart_if_it_costs_nothing(attempt, pins, pod, stateful_set)
+    async def _replace(
+        self, attempt: Attempt, target: ReplacementTarget, stateful_set: Object
+    ) -> LeftInPlace:
+        if not _makes_pod(stateful_set, target):
+            return LeftInPlace(note="nothing to do: the StatefulSet would not re-create the pod")
+        pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
+        if pod is not None and flag_in_pod(pod, target) != target.flag.existing:
+            return LeftInPlace(note="the pod has the original flag")
+        if (flag := flag_of(stateful_set, target)) != target.flag.original:
+            why = f"{target.replica} is not replaced: its successor would carry {flag}, which somebody else has set"
+            return LeftInPlace(note=why, left=[why])
+        if pod is not None and await self._survivors.may_serve(target, pod):
+            return await self._restart_if_it_costs_nothing(attempt, target, pod, stateful_set)
         if pod is not None:
             await attempt.check_before_change()
             await self._tools.cluster.delete(
                 POD,
-                pins.replica,
-                pins.user_cluster,
+                target.replica,
+                target.user_cluster,
                 uid=pod["metadata"]["uid"],
                 grace=self._tools.settings.eviction_grace_seconds,
             )
-        if await self._claim_is_going(pins):
-            return Left(
-                note=f"no pod is made while {pins.claim} is being deleted; the next one has the original flag"
+        if await self._claim_is_going(target):
+            return LeftInPlace(
+                note=f"no pod is made while {target.claim} is being deleted; the next one has the original flag"
             )
-        return await self._until_replaced(pins)
+        return await self._until_replaced(target)
 
-    async def _until_replaced(self, pins: Pins) -> Left:
+    async def _until_replaced(self, target: ReplacementTarget) -> LeftInPlace:
         """Not without end: none is made while a lower ordinal is not Ready, nor before a dead node lets the pod go."""
         try:
             await self._tools.cluster.wait_for(
                 POD,
-                pins.replica,
-                pins.user_cluster,
-                lambda found: found is not None and flag_in_pod(found, pins) == pins.flag.original,
+                target.replica,
+                target.user_cluster,
+                lambda found: found is not None and flag_in_pod(found, target) == target.flag.original,
                 seconds=REPLACED_SECONDS,
             )
         except NotYet:
-            pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
+            pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
             if pod is not None and "deletionTimestamp" not in pod["metadata"]:
                 raise
-            return Left(note="the pod is not re-created yet; it will have the original flag")
-        return Left(note="re-created with the original flag")
+            return LeftInPlace(note="the pod is not re-created yet; it will have the original flag")
+        return LeftInPlace(note="re-created with the original flag")
 
     async def _restart_if_it_costs_nothing(
-        self, attempt: Attempt, pins: Pins, pod: Object, stateful_set: Object
-    ) -> Left:
+        self, attempt: Attempt, target: ReplacementTarget, pod: Object, stateful_set: Object
+    ) -> LeftInPlace:
         """With every voter healthy, itself among them, and a node that takes it back: ours is needed no more."""
-        await release_node(self._tools, attempt, pins)
+        await release_node(self._tools, attempt, target)
         try:
             async with asyncio.timeout(COSTS_NOTHING_SECONDS):
                 await self._wait_for_node(pod)
-                voters = await self._wait_for_all(pins, stateful_set)
+                voters = await self._wait_for_all(target, stateful_set)
         except (TimeoutError, NotYet):
             why = (
-                f"{pins.replica} runs with {pins.flag.existing} and is not restarted: not every voter is healthy, "
+                f"{target.replica} runs with {target.flag.existing} and is not restarted: not every voter is healthy, "
                 "or its node is cordoned; delete the pod once all are, and see that updateStrategy is "
-                f"{pins.update_strategy}"
+                f"{target.update_strategy}"
             )
-            return Left(note=why, left=[why])
-        await self._restart(attempt, pins, pod, voters)
-        return Left(note=f"{pins.replica} served again: restarted with the original flag")
+            return LeftInPlace(note=why, left=[why])
+        await self._restart(attempt, target, pod, voters)
+        return LeftInPlace(note=f"{target.replica} served again: restarted with the original flag")
 
-    async def _claim_is_going(self, pins: Pins) -> bool:
+    async def _claim_is_going(self, target: ReplacementTarget) -> bool:
         """Its volume is held by the utility Pod, which is to go after this: to wait for a pod would be for ever."""
-        claim = await self._tools.cluster.get(CLAIM, pins.claim, pins.user_cluster)
+        claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
         return claim is not None and "deletionTimestamp" in claim["metadata"]
 
     async def _restart(
-        self, attempt: Attempt, pins: Pins, pod: Object, voters: dict[str, MemberStatus]
+        self, attempt: Attempt, target: ReplacementTarget, pod: Object, voters: dict[str, MemberStatus]
     ) -> None:
         name = pod["metadata"]["name"]
-        await self._move_leadership_away(pins, attempt, name, voters)
+        await self._move_leadership_away(target, attempt, name, voters)
         await attempt.check_before_change()
-        await self._tools.cluster.delete(POD, name, pins.user_cluster, uid=pod["metadata"]["uid"])
-        report_progress(f"waiting until pod {name} is back with {pins.flag.original}")
-        async with explaining_timeout(self._tools, pins, name):
+        await self._tools.cluster.delete(POD, name, target.user_cluster, uid=pod["metadata"]["uid"])
+        report_progress(f"waiting until pod {name} is back with {target.flag.original}")
+        async with explaining_timeout(self._tools, target, name):
             await self._tools.cluster.wait_for(
                 POD,
                 name,
-                pins.user_cluster,
-                lambda found: is_ready(found) and flag_in_pod(found or {}, pins) == pins.flag.original,
+                target.user_cluster,
+                lambda found: is_ready(found) and flag_in_pod(found or {}, target) == target.flag.original,
                 seconds=RECREATED_SECONDS,
                 after=pod,
             )
@@ -210,7 +212,7 @@ class RestartActivities:
             ) from error
 
     async def _move_leadership_away(
-        self, pins: Pins, attempt: Attempt, name: str, voters: dict[str, MemberStatus]
+        self, target: ReplacementTarget, attempt: Attempt, name: str, voters: dict[str, MemberStatus]
     ) -> None:
         """A leader that ends costs an election and a gap in the writes; a leader that was asked to go does not."""
         mine = voters.get(name)
@@ -220,37 +222,39 @@ class RestartActivities:
             return
         follower = next(status for other, status in voters.items() if other != name)
         await attempt.check_before_change()
-        answer = await self._survivors.run(pins, name, ["move-leader", follower.member_id])
+        answer = await self._survivors.run(target, name, ["move-leader", follower.member_id])
         output_of("etcdctl move-leader", answer)
         report_progress(f"leadership moved to {follower.member_id}")
 
     async def _wait_for_all(
-        self, pins: Pins, stateful_set: Object, pods: Sequence[Object] = ()
+        self, target: ReplacementTarget, stateful_set: Object, pods: Sequence[Object] = ()
     ) -> dict[str, MemberStatus]:
         """All voters healthy by themselves, each by its pod: a restart is allowed only then.
 
         The `pods` that are known are asked first; a pod that was re-created has the same name.
         """
-        began, watch = time.monotonic(), PodWatch(self._tools, pins)
+        began, watch = time.monotonic(), PodWatch(self._tools, target)
         while True:
             pods = pods or await pods_of(self._tools, stateful_set)
             names = [pod["metadata"]["name"] for pod in pods]
             health = await read_statuses(
-                await self._survivors.having_asked_through(pins, pins.replica, ENDPOINT_STATUS), pins, names
+                await self._survivors.having_asked_through(target, target.replica, ENDPOINT_STATUS),
+                target,
+                names,
             )
             voters = health.healthy_voters
-            if len(voters) == pins.voters and health.leader is not None:
+            if len(voters) == target.voters and health.leader is not None:
                 return voters
             pods = ()
             others = "".join(f", not {pod}" for pod in names if pod not in voters)
-            found = await watch.diagnosis(next(iter(health.not_healthy), pins.replica))
+            found = await watch.diagnosis(next(iter(health.not_healthy), target.replica))
             why = f": {with_way_out(found)}" if found else ""
-            report_progress(f"{len(voters)} of {pins.voters} voters healthy{others}{why}")
+            report_progress(f"{len(voters)} of {target.voters} voters healthy{others}{why}")
             await asyncio.sleep(pause_after(time.monotonic() - began))
 
 
-def _makes_pod(stateful_set: Object, pins: Pins) -> bool:
+def _makes_pod(stateful_set: Object, target: ReplacementTarget) -> bool:
     """Whether the StatefulSet is not scaled below the pod's ordinal."""
     spec = stateful_set["spec"]
     first = (spec.get("ordinals") or {}).get("start", 0)
-    return bool(pins.ordinal < first + spec["replicas"])
+    return bool(target.ordinal < first + spec["replicas"])

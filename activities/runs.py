@@ -4,7 +4,7 @@ A workflow cannot cancel itself (the server answers "not found"), and a run that
 otherwise count as failed.
 """
 
-from replace_etcd.models.orders import Done, RunQuestion
+from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
 
@@ -16,7 +16,7 @@ class RunActivities:
         self._tools = tools
 
     @step(attempt=30, priority=FIRST)
-    async def request_cancellation(self, question: RunQuestion) -> Done:
+    async def request_cancellation(self, question: RunReference) -> StepResult:
         """Request the cancellation of this run; a second request changes nothing."""
         await self._tools.runs.cancel(question.workflow_id, question.run_id)
-        return Done()
+        return StepResult()

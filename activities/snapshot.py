@@ -24,10 +24,10 @@ from replace_etcd.errors import (
     SnapshotRefused,
 )
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.utility_pod import SCRATCH, utility_pod_name
-from replace_etcd.models.orders import SnapshotOrder, SnapshotTaken
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod_name
 from replace_etcd.models.plan import Survivor
 from replace_etcd.models.result import Snapshot
+from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.snapshot.file import SnapshotStatus, TrailingChecksum, mebibytes
 from replace_etcd.snapshot.in_pod import SnapshotInPod
@@ -60,28 +60,28 @@ class SnapshotActivities:
         self._transfers = Transfers(tools.settings)
 
     @step(attempt=2 * HOUR, total=4 * HOUR, waits=True, interruptible=True)
-    async def take_snapshot(self, order: SnapshotOrder) -> SnapshotTaken:
+    async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
         """Take a survivor's snapshot through the utility Pod, and keep it on this worker, if a directory is set for it.
 
         Every attempt starts from the beginning, with a file of its own. The step changes nothing in the cluster, so the
         next attempt waits neither for the end of its commands nor for a lease.
         """
         directory = self._tools.settings.snapshot_dir
-        if directory is None and order.required:
+        if directory is None and input.required:
             raise SnapshotRefused(f"{NOWHERE}, and require_snapshot asks for one: set it, then start again")
         if directory is None:
             return SnapshotTaken(note=f"skipped: {NOWHERE}")
         async with (
-            fenced(self._tools, order, changes=False) as attempt,
+            fenced(self._tools, input, changes=False) as attempt,
             self._turn(directory, attempt) as transfer,
         ):
             await attempt.check_before_change()
             attempt.settled()
-            source = SnapshotInPod(self._tools, order, attempt.token)
-            survivor = await self._reserve_space(order, source, transfer)
+            source = SnapshotInPod(self._tools, input, attempt.token)
+            survivor = await self._reserve_space(input, source, transfer)
             try:
                 with _refused_after_last_attempt():
-                    snapshot = await self._take(order, attempt, source, survivor, transfer)
+                    snapshot = await self._take(input, attempt, source, survivor, transfer)
             except OutcomeUnknown:
                 await attempt.end()
                 raise
@@ -99,48 +99,50 @@ class SnapshotActivities:
         report_progress("waiting until this worker has received other snapshots")
         return self._transfers.turn(directory, show_progress)
 
-    async def _utility_pod_must_exist(self, order: SnapshotOrder) -> None:
-        pins = order.pins
+    async def _utility_pod_must_exist(self, input: SnapshotInput) -> None:
+        target = input.target
         pod = await self._tools.cluster.get(
-            POD, utility_pod_name(pins, self._tools.settings), pins.user_cluster
+            POD, utility_pod_name(target, self._tools.settings), target.user_cluster
         )
-        if pod is None or pod["metadata"]["uid"] != order.utility_uid:
+        if pod is None or pod["metadata"]["uid"] != input.utility_uid:
             raise PreconditionFailed("somebody deleted the utility Pod, or replaced it by another one")
 
     async def _reserve_space(
-        self, order: SnapshotOrder, source: SnapshotInPod, transfer: Transfer
+        self, input: SnapshotInput, source: SnapshotInPod, transfer: Transfer
     ) -> Survivor:
         """Choose the survivor; `SnapshotRefused` unless the utility Pod and this worker have space for its database."""
-        survivor, db_size = await self._choose(order)
+        survivor, db_size = await self._choose(input)
         try:
             free = await source.clean_up()
         except NotStarted:
-            await self._utility_pod_must_exist(order)
+            await self._utility_pod_must_exist(input)
             raise
         in_pod = space_problem(
-            f"{SCRATCH} (ephemeral storage of {order.pins.utility_node or order.pins.node})", free, db_size
+            f"{SCRATCH} (ephemeral storage of {input.target.utility_node or input.target.node})",
+            free,
+            db_size,
         )
         problems = [each for each in (in_pod, self._transfers.refusal(transfer, db_size)) if each]
         if problems:
             raise SnapshotRefused("; ".join(problems))
         return survivor
 
-    async def _choose(self, order: SnapshotOrder) -> tuple[Survivor, int]:
+    async def _choose(self, input: SnapshotInput) -> tuple[Survivor, int]:
         """Choose a follower if possible, since the leader has more load, and another survivor at every attempt."""
-        pins = order.pins
-        usable = [survivor for survivor in pins.survivors if survivor.client_urls]
+        target = input.target
+        usable = [survivor for survivor in target.survivors if survivor.client_urls]
         if not usable:
             raise SnapshotRefused("no survivor advertises a client URL that another pod could use")
-        status = await self._survivors.status(pins, usable[0].pod)
+        status = await self._survivors.status(target, usable[0].pod)
         usable.sort(key=lambda survivor: survivor.member_id == status.leader_id)
         survivor = usable[(activity.info().attempt - 1) % len(usable)]
         if survivor.member_id != status.member_id:
-            status = await self._survivors.status(pins, survivor.pod)
+            status = await self._survivors.status(target, survivor.pod)
         return survivor, status.db_size
 
     async def _take(
         self,
-        order: SnapshotOrder,
+        input: SnapshotInput,
         attempt: Attempt,
         source: SnapshotInPod,
         survivor: Survivor,
@@ -150,32 +152,32 @@ class SnapshotActivities:
         await source.save(await source.reachable_url(survivor))
         size, status = await source.status()
         with _directory_errors():
-            path = await asyncio.to_thread(self._path, order, survivor, transfer.directory)
-            with SnapshotOnWorker(path) as target:
-                transfer.file = target
-                await _receive(source, target, survivor.pod, size)
-                _must_be_complete(target.checksum, size)
+            path = await asyncio.to_thread(self._path, input, survivor, transfer.directory)
+            with SnapshotOnWorker(path) as destination:
+                transfer.file = destination
+                await _receive(source, destination, survivor.pod, size)
+                _must_be_complete(destination.checksum, size)
                 await attempt.check_before_change()
-                snapshot = _snapshot(target, status)
-                description = _description(order, survivor, target.checksum, snapshot)
-                await asyncio.to_thread(target.keep, description)
+                snapshot = _snapshot(destination, status)
+                description = _description(input, survivor, destination.checksum, snapshot)
+                await asyncio.to_thread(destination.keep, description)
                 attempt.settled()
         return snapshot
 
-    def _path(self, order: SnapshotOrder, survivor: Survivor, directory: Path) -> Path:
-        run = order.fence.run_id[:RUN_CHARACTERS]
-        folder = folder_for(directory, order.pins.user_cluster, run)
+    def _path(self, input: SnapshotInput, survivor: Survivor, directory: Path) -> Path:
+        run = input.fence.run_id[:RUN_CHARACTERS]
+        folder = folder_for(directory, input.target.user_cluster, run)
         return folder / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{survivor.pod}.db"
 
 
-async def _receive(source: SnapshotInPod, target: SnapshotOnWorker, pod: str, size: int) -> None:
+async def _receive(source: SnapshotInPod, destination: SnapshotOnWorker, pod: str, size: int) -> None:
     """Receive the file; each chunk is on the disk before the next one is read."""
 
     async def take(chunk: bytes) -> None:
-        before = target.checksum.size // REPORT_EVERY
-        await asyncio.to_thread(target.write, chunk)
-        if target.checksum.size // REPORT_EVERY != before:
-            report_progress(f"snapshot of {pod}: received {target.checksum.size} of {size} bytes")
+        before = destination.checksum.size // REPORT_EVERY
+        await asyncio.to_thread(destination.write, chunk)
+        if destination.checksum.size // REPORT_EVERY != before:
+            report_progress(f"snapshot of {pod}: received {destination.checksum.size} of {size} bytes")
 
     await source.stream(take)
 
@@ -187,30 +189,30 @@ def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:
         raise SnapshotDamaged(f"the snapshot of {size} bytes does not match the checksum that etcd appended")
 
 
-def _snapshot(target: SnapshotOnWorker, status: SnapshotStatus) -> Snapshot:
+def _snapshot(destination: SnapshotOnWorker, status: SnapshotStatus) -> Snapshot:
     return Snapshot(
         host=host(),
-        path=str(target.path),
-        size=target.checksum.size,
-        sha256=target.checksum.sha256,
+        path=str(destination.path),
+        size=destination.checksum.size,
+        sha256=destination.checksum.sha256,
         revision=status.revision,
         total_keys=status.total_keys,
     )
 
 
 def _description(
-    order: SnapshotOrder, survivor: Survivor, checksum: TrailingChecksum, snapshot: Snapshot
+    input: SnapshotInput, survivor: Survivor, checksum: TrailingChecksum, snapshot: Snapshot
 ) -> str:
     """Describe the snapshot as JSON, for a person who finds the file years later."""
-    pins, fence = order.pins, order.fence
+    target, fence = input.target, input.fence
     more = {
         "sha256_appended_by_etcd": checksum.appended,
-        "user_cluster": pins.user_cluster,
+        "user_cluster": target.user_cluster,
         "taken_of": survivor.pod,
         "member_id": survivor.member_id,
-        "etcd_version": pins.etcd_version,
+        "etcd_version": target.etcd_version,
         "taken_at": datetime.now(UTC).isoformat(timespec="seconds"),
-        "before_the_replacement_of": pins.replica,
+        "before_the_replacement_of": target.replica,
         "workflow_id": fence.workflow_id,
         "run_id": fence.run_id,
     }

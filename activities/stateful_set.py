@@ -11,10 +11,10 @@ from temporalio import activity
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.etcd.template import StatefulSetTemplate
-from replace_etcd.kubernetes.flag_copy import keep_copy
-from replace_etcd.kubernetes.headless_service import name_all_pods, name_ready_pods, way_to_restore
-from replace_etcd.kubernetes.patches import replaced, tested, touch, untouch
-from replace_etcd.kubernetes.stateful_set import (
+from replace_etcd.kubernetes.edits.flag_copy import keep_copy
+from replace_etcd.kubernetes.edits.headless_service import name_all_pods, name_ready_pods, way_to_restore
+from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untouch
+from replace_etcd.kubernetes.edits.stateful_set import (
     flag_back,
     flag_of,
     on_delete_stays,
@@ -24,8 +24,8 @@ from replace_etcd.kubernetes.stateful_set import (
     way_to_roll_out,
     would_restart,
 )
-from replace_etcd.models.orders import Done, Left, Order
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.toolbox import Toolbox
@@ -41,7 +41,7 @@ class StatefulSetActivities:
         self._template = StatefulSetTemplate(tools)
 
     @step(attempt=90, total=400, undo=("restore_flag_and_strategy", "replace_pod_with_wrong_flag"))
-    async def join_existing_on_delete(self, order: Order) -> Done:
+    async def join_existing_on_delete(self, input: StepInput) -> StepResult:
         """Set the flag to `existing` and the strategy to `OnDelete` in one patch; done if both are set.
 
         Where the headless Service names only Ready pods, it names all of them until the strategy is restored. The flag
@@ -49,135 +49,135 @@ class StatefulSetActivities:
         A ConfigMap with the flag is copied first, and the template then names the copy.
         Nothing is edited where the image adds the new member, and a controller would undo `OnDelete`.
         """
-        pins, meanwhile = order.pins, strategy_meanwhile(order.pins)
+        target, meanwhile = input.target, strategy_meanwhile(input.target)
 
         def decide(found: Object) -> Patch:
-            flag, strategy = flag_of(found, pins), found["spec"]["updateStrategy"]
-            if flag == pins.flag.existing and strategy == meanwhile:
+            flag, strategy = flag_of(found, target), found["spec"]["updateStrategy"]
+            if flag == target.flag.existing and strategy == meanwhile:
                 return []
-            if flag not in (pins.flag.original, pins.flag.existing) or strategy not in (
-                pins.update_strategy,
+            if flag not in (target.flag.original, target.flag.existing) or strategy not in (
+                target.update_strategy,
                 meanwhile,
             ):
                 raise PreconditionFailed(
                     f"somebody else edits the StatefulSet: the flag is {flag!r}, the updateStrategy {strategy}"
                 )
             return [
-                tested(pins.flag.path, flag),
+                tested(target.flag.path, flag),
                 tested("/spec/updateStrategy", strategy),
-                replaced(pins.flag.path, pins.flag.existing),
+                replaced(target.flag.path, target.flag.existing),
                 replaced("/spec/updateStrategy", meanwhile),
             ]
 
-        async with fenced(self._tools, order, defer=True) as attempt:
-            await keep_copy(self._tools, attempt, pins)
-            await self._template.edit(attempt, pins, decide)
-            await self._widen_service(attempt, pins)
-        if pins.is_reconciled:
-            return Done(note="not edited, because its controller would undo that")
-        edited = "" if pins.joins_by_itself else f"{pins.flag.original} -> {pins.flag.existing}, "
-        return Done(note=f"{edited}OnDelete")
+        async with fenced(self._tools, input, defer=True) as attempt:
+            await keep_copy(self._tools, attempt, target)
+            await self._template.edit(attempt, target, decide)
+            await self._widen_service(attempt, target)
+        if target.is_reconciled:
+            return StepResult(note="not edited, because its controller would undo that")
+        edited = "" if target.joins_by_itself else f"{target.flag.original} -> {target.flag.existing}, "
+        return StepResult(note=f"{edited}OnDelete")
 
     @step(attempt=90, total=900, gives_back=True)
-    async def restore_initial_cluster_state(self, order: Order) -> Done:
+    async def restore_initial_cluster_state(self, input: StepInput) -> StepResult:
         """Restore the flag, and leave the strategy `OnDelete`, so that no pod restarts; done if it is restored.
 
         The next step, which restarts a pod for it, waits until the controller has seen it.
         """
-        pins = order.pins
+        target = input.target
 
         def decide(found: Object) -> Patch:
-            if flag_of(found, pins) == pins.flag.original:
+            if flag_of(found, target) == target.flag.original:
                 return []
             operations = [
-                tested(pins.flag.path, pins.flag.existing),
-                replaced(pins.flag.path, pins.flag.original),
+                tested(target.flag.path, target.flag.existing),
+                replaced(target.flag.path, target.flag.original),
             ]
-            if found["spec"]["updateStrategy"] != strategy_meanwhile(pins):
-                operations.append(replaced("/spec/updateStrategy", strategy_meanwhile(pins)))
+            if found["spec"]["updateStrategy"] != strategy_meanwhile(target):
+                operations.append(replaced("/spec/updateStrategy", strategy_meanwhile(target)))
             return operations
 
-        async with fenced(self._tools, order, defer=True) as attempt:
-            await self._template.edit(attempt, pins, decide, waits=False)
-        return Done(note="it was not edited" if pins.joins_by_itself else pins.flag.original)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            await self._template.edit(attempt, target, decide, waits=False)
+        return StepResult(note="it was not edited" if target.joins_by_itself else target.flag.original)
 
     @step(attempt=90, total=900, gives_back=True)
-    async def restore_update_strategy(self, order: Order) -> Left:
+    async def restore_update_strategy(self, input: StepInput) -> LeftInPlace:
         """Restore the strategy, once no pod differs from the template; done if it is restored."""
-        pins = order.pins
+        target = input.target
 
         def decide(found: Object) -> Patch:
-            if found["spec"]["updateStrategy"] == pins.update_strategy:
+            if found["spec"]["updateStrategy"] == target.update_strategy:
                 return []
-            if flag_of(found, pins) != pins.flag.original:
+            if flag_of(found, target) != target.flag.original:
                 raise PreconditionFailed(
-                    f"somebody else edits the StatefulSet: the flag is {flag_of(found, pins)!r} again"
+                    f"somebody else edits the StatefulSet: the flag is {flag_of(found, target)!r} again"
                 )
             return [
-                tested("/spec/updateStrategy", strategy_meanwhile(pins)),
-                replaced("/spec/updateStrategy", pins.update_strategy),
+                tested("/spec/updateStrategy", strategy_meanwhile(target)),
+                replaced("/spec/updateStrategy", target.update_strategy),
             ]
 
-        async with fenced(self._tools, order, defer=True) as attempt:
-            stateful_set = await read_stateful_set(self._tools, pins)
-            stateful_set = await self._template.wait_until_observed(stateful_set, pins)
-            others = await self._restarted_by(pins.update_strategy, stateful_set)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            stateful_set = await read_stateful_set(self._tools, target)
+            stateful_set = await self._template.wait_until_observed(stateful_set, target)
+            others = await self._restarted_by(target.update_strategy, stateful_set)
             left = []
-            if others and pins.update_strategy != strategy_meanwhile(pins):
-                left = [f"{on_delete_stays(others)}; {way_to_roll_out(pins)}"]
+            if others and target.update_strategy != strategy_meanwhile(target):
+                left = [f"{on_delete_stays(others)}; {way_to_roll_out(target)}"]
             else:
                 # No pod differs from the template, so that nothing depends on when the controller sees it.
-                await self._template.edit(attempt, pins, decide, found=stateful_set, waits=False)
-            left += await self._restore_service(attempt, pins)
-        return Left(note="; ".join(left) or f"{pins.update_strategy}", left=left)
+                await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
+            left += await self._restore_service(attempt, target)
+        return LeftInPlace(note="; ".join(left) or f"{target.update_strategy}", left=left)
 
     @step(attempt=120, gives_back=True, priority=FIRST)
-    async def restore_flag_and_strategy(self, order: Order) -> Left:
+    async def restore_flag_and_strategy(self, input: StepInput) -> LeftInPlace:
         """Restore the flag, then the strategy, unless a survivor would be restarted for it.
 
         The object is written even if it looks untouched: a late patch of ours tests the resourceVersion, and fails
         then.
         """
-        pins = order.pins
-        async with fenced(self._tools, order) as attempt:
-            note = pins.flag.original
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            note = target.flag.original
             try:
-                left = await self._restore_template(attempt, pins)
+                left = await self._restore_template(attempt, target)
             except PreconditionFailed:
                 note, left = "nothing to do: the StatefulSet was deleted", []
-            left += await self._restore_service(attempt, pins)
-        return Left(note="; ".join(left) or note, left=left)
+            left += await self._restore_service(attempt, target)
+        return LeftInPlace(note="; ".join(left) or note, left=left)
 
-    async def _restore_template(self, attempt: Attempt, pins: Pins) -> list[str]:
+    async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Restore the flag, then the strategy; return what stays, and why."""
-        await self._template.edit(attempt, pins, lambda found: flag_back(found, pins) or [touch(found)])
-        found = await self._template.edit(attempt, pins, untouch)
-        serving = await self._template.restore_strategy(attempt, pins)
+        await self._template.edit(attempt, target, lambda found: flag_back(found, target) or [touch(found)])
+        found = await self._template.edit(attempt, target, untouch)
+        serving = await self._template.restore_strategy(attempt, target)
         left = []
-        if flag_of(found, pins) != pins.flag.original:
-            left.append(f"somebody else has changed the flag, and it stays {flag_of(found, pins)}")
-        if set(serving) - {pins.replica}:  # the next compensation reports the replica itself
-            left += [on_delete_stays(serving), str(way_to_roll_out(pins))]
+        if flag_of(found, target) != target.flag.original:
+            left.append(f"somebody else has changed the flag, and it stays {flag_of(found, target)}")
+        if set(serving) - {target.replica}:  # the next compensation reports the replica itself
+            left += [on_delete_stays(serving), str(way_to_roll_out(target))]
         return left
 
-    async def _widen_service(self, attempt: Attempt, pins: Pins) -> None:
+    async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Let the Service name all pods; after the removal an error stops nothing, because the guard tries again."""
         try:
-            await name_all_pods(self._tools, attempt, pins)
+            await name_all_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
-            if not pins.is_removed:
+            if not target.is_removed:
                 raise
-            report_progress(f"Service {pins.service_to_widen} does not name the new member yet: {error}")
+            report_progress(f"Service {target.service_to_widen} does not name the new member yet: {error}")
 
-    async def _restore_service(self, attempt: Attempt, pins: Pins) -> list[str]:
+    async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Restore the Service, which comes last; one that cannot be changed is left, and stops nothing."""
         try:
-            await name_ready_pods(self._tools, attempt, pins)
+            await name_ready_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise
             return [
-                f"Service {pins.service_to_widen} still names pods that are not Ready ({error}); {way_to_restore(pins)}"
+                f"Service {target.service_to_widen} still names pods that are not Ready ({error}); {way_to_restore(target)}"
             ]
         return []
 

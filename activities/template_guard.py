@@ -3,9 +3,9 @@
 `replace_etcd.record.template_guard` has the reasons.
 """
 
-from replace_etcd.kubernetes.stateful_set import ON_DELETE, read_stateful_set
-from replace_etcd.models.orders import Done, HoldOrder, Order
+from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, read_stateful_set
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
+from replace_etcd.models.steps import HoldInput, StepInput, StepResult
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import FIRST, report_progress, step
@@ -19,32 +19,35 @@ class GuardActivities:
         self._tools = tools
 
     @step(attempt=90, total=400, priority=FIRST)
-    async def note_hold(self, order: HoldOrder) -> Done:
+    async def note_hold(self, input: HoldInput) -> StepResult:
         """Write into the record why the replacement is on hold."""
-        async with fenced(self._tools, order) as attempt:
-            await attempt.write_down(reason=order.reason)
-        return Done()
+        async with fenced(self._tools, input) as attempt:
+            await attempt.write_down(reason=input.reason)
+        return StepResult()
 
     @step(attempt=600, limit="hold", waits=True)
-    async def stand_guard(self, order: Order) -> Done:
+    async def stand_guard(self, input: StepInput) -> StepResult:
         """Restore the edit whenever somebody reverts it, until this is cancelled; only after a removal.
 
         Once the new member is a voter, the flag is restored, and then the strategy; both stay so.
         """
-        async with fenced(self._tools, order) as attempt:
+        async with fenced(self._tools, input) as attempt:
             if attempt.namespace_is_gone:
-                return Done(note="nothing to guard: the namespace was deleted")
+                return StepResult(note="nothing to guard: the namespace was deleted")
             record = attempt.record
             if record.furthest not in PAST_THE_REMOVAL:
-                return Done(note="nothing to guard: no member is removed")
+                return StepResult(note="nothing to guard: no member is removed")
             rejoined = record.furthest in REJOINED
             if (
                 rejoined
-                and (await read_stateful_set(self._tools, order.pins))["spec"]["updateStrategy"] != ON_DELETE
+                and (await read_stateful_set(self._tools, input.target))["spec"]["updateStrategy"]
+                != ON_DELETE
             ):
-                return Done(note="nothing to guard: the new member is a voter, and the strategy is restored")
-            async with guarded_edit(self._tools, attempt, order.pins, flag=not rejoined) as guard:
+                return StepResult(
+                    note="nothing to guard: the new member is a voter, and the strategy is restored"
+                )
+            async with guarded_edit(self._tools, attempt, input.target, flag=not rejoined) as guard:
                 guarded = "updateStrategy OnDelete" + ("" if rejoined else " and the flag existing")
                 report_progress(f"guarding {guarded}; waiting for `resolve`")
                 await guard
-        return Done()
+        return StepResult()

@@ -7,23 +7,23 @@ SIGTERM, so that its deletion takes 32 s.
 
 from replace_etcd.cluster import NODE, POD, Object
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
-from replace_etcd.etcd.answers import AnswerKind, kind_of
 from replace_etcd.etcd.client import EtcdClient, output_of
-from replace_etcd.kubernetes.etcdctl_access import credentials_of
-from replace_etcd.kubernetes.nodes import node_is_ready
-from replace_etcd.kubernetes.pod_template import is_ready, uses_claim
-from replace_etcd.kubernetes.utility_pod import (
+from replace_etcd.etcd.command_results import OutcomeKind, kind_of
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.pods.utility_pod import (
     RUN_LABEL,
     credentials_of_client,
     utility_pod,
     utility_pod_name,
     why_not_ready,
 )
-from replace_etcd.models.orders import Left, Order, UtilityPodReady
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.pod_template import is_ready, uses_claim
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Pins, Verdict
-from replace_etcd.preflight.certificates import check_in_utility_pod
-from replace_etcd.preflight.volume import WIPE, VolumeTrial, try_volume
+from replace_etcd.models.plan import Check, ReplacementTarget, Verdict
+from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
+from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
+from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.toolbox import Toolbox
@@ -40,88 +40,88 @@ class UtilityPodActivities:
         self._etcd = EtcdClient(tools)
 
     @step(attempt=150, total=400, waits=True, interruptible=True, undo=("delete_utility_pod",))
-    async def create_utility_pod(self, order: Order) -> UtilityPodReady:
+    async def create_utility_pod(self, input: StepInput) -> UtilityPodReady:
         """Create the Pod, or adopt this run's own after a retry; wait until it is Ready, then try the wipe.
 
         The result has the inode of `member/`, which the wipe checks if the image has no `flock`.
         """
-        pins = order.pins
-        name = self.name(pins)
-        async with fenced(self._tools, order, defer=True) as attempt:
+        target = input.target
+        name = self.name(target)
+        async with fenced(self._tools, input, defer=True) as attempt:
             # One that has come since the preflight is a conflict, and the next attempt reads it.
-            expects_none = attempt.is_deferred and not pins.stray_utility_uid
-            pod = None if expects_none else await self._tools.cluster.get(POD, name, pins.user_cluster)
-            if pod is not None and self._is_left_over(pod, order):
+            expects_none = attempt.is_deferred and not target.stray_utility_uid
+            pod = None if expects_none else await self._tools.cluster.get(POD, name, target.user_cluster)
+            if pod is not None and self._is_left_over(pod, input):
                 # Somebody has confirmed that the node is off whose volume is left: a Pod there would never end.
-                await self._delete(attempt, pod, grace=0 if pins.volume_to_leave else 1)
+                await self._delete(attempt, pod, grace=0 if target.volume_to_leave else 1)
                 pod = None
             if pod is not None:
-                self._must_be_ours(pod, order)
+                self._must_be_ours(pod, input)
             else:
-                run, generation = order.fence.first_run_id, order.fence.generation
-                credentials = await self._credentials(pins)
-                manifest = utility_pod(pins, self._tools.settings, run, generation, credentials)
+                run, generation = input.fence.first_run_id, input.fence.generation
+                credentials = await self._credentials(target)
+                manifest = utility_pod(target, self._tools.settings, run, generation, credentials)
                 await attempt.check_before_change()
-                pod = await self._tools.cluster.create(POD, manifest, pins.user_cluster)
+                pod = await self._tools.cluster.create(POD, manifest, target.user_cluster)
                 attempt.settled()  # nothing changes while it starts, which may take long
             uid = pod["metadata"]["uid"]
             report_progress(f"waiting until pod {name} is Ready")
             await self._wait_until_ready(pod)
-            trial = await self._try_volume(order, pod)
-            note = f"pod {name} on {pins.node}, {pins.claim} mounted"
-            if pins.volume_to_leave:
-                note = f"pod {name} on {pins.utility_node}, without {pins.claim}"
-            if pins.unread_certificates and not pins.is_removed:
-                note += await check_in_utility_pod(self._tools, pins, name)
-            if pins.client_secret:
-                await self._must_administer_etcd(pins)
+            trial = await self._try_volume(input, pod)
+            note = f"pod {name} on {target.node}, {target.claim} mounted"
+            if target.volume_to_leave:
+                note = f"pod {name} on {target.utility_node}, without {target.claim}"
+            if target.unread_certificates and not target.is_removed:
+                note += await check_in_utility_pod(self._tools, target, name)
+            if target.client_secret:
+                await self._must_administer_etcd(target)
         note += "".join(f"; {check.evidence}" for check in trial.checks if check.verdict is Verdict.WARN)
         return UtilityPodReady(uid=uid, member_inode=trial.member_inode, checks=trial.checks, note=note)
 
     @step(attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
-    async def delete_utility_pod(self, order: Order) -> Left:
+    async def delete_utility_pod(self, input: StepInput) -> LeftInPlace:
         """Delete this run's utility Pod, and wait until it is gone: only then may the member start on its volume.
 
         In a rollback the volume is unchanged, so a Pod on a dead node is left to end when the node returns.
         """
-        pins = order.pins
-        name = self.name(pins)
-        async with fenced(self._tools, order, defer=True) as attempt:
-            pod = await self._tools.cluster.get(POD, name, pins.user_cluster)
+        target = input.target
+        name = self.name(target)
+        async with fenced(self._tools, input, defer=True) as attempt:
+            pod = await self._tools.cluster.get(POD, name, target.user_cluster)
             if pod is None:
-                return Left(note="it was gone already")
-            if not _is_ours(pod, order) and not self._is_left_over(pod, order):
-                return Left(note=f"nothing to do: pod {name} belongs to somebody else")
+                return LeftInPlace(note="it was gone already")
+            if not _is_ours(pod, input) and not self._is_left_over(pod, input):
+                return LeftInPlace(note=f"nothing to do: pod {name} belongs to somebody else")
             try:
                 await self._delete(attempt, pod)
             except NotYet:
-                if order.fence.phase is not Phase.ROLLING_BACK or await self._node_answers(pins):
+                if input.fence.phase is not Phase.ROLLING_BACK or await self._node_answers(target):
                     raise
-                left = f"pod {name} is deleted, but ends only when {pins.node} answers again"
-                return Left(note=left, left=[left])
-        return Left()
+                left = f"pod {name} is deleted, but ends only when {target.node} answers again"
+                return LeftInPlace(note=left, left=[left])
+        return LeftInPlace()
 
-    async def _credentials(self, pins: Pins) -> list[Object]:
+    async def _credentials(self, target: ReplacementTarget) -> list[Object]:
         """Read them from a survivor's pod: a password may be in plain text there, and must not get into a history.
 
         Those of the client Pod come first: etcd would take the user that logs in for its certificate's.
         """
-        if pins.client_secret:
-            return credentials_of_client(pins)
-        pod = await self._tools.cluster.get(POD, pins.survivors[0].pod, pins.user_cluster)
+        if target.client_secret:
+            return credentials_of_client(target)
+        pod = await self._tools.cluster.get(POD, target.survivors[0].pod, target.user_cluster)
         containers = pod["spec"]["containers"] if pod else []
-        return [each for one in containers if one["name"] == pins.container for each in credentials_of(one)]
+        return [each for one in containers if one["name"] == target.container for each in credentials_of(one)]
 
-    async def _must_administer_etcd(self, pins: Pins) -> None:
+    async def _must_administer_etcd(self, target: ReplacementTarget) -> None:
         """Try the client Pod while there is a way back; `PreconditionFailed` if its Secret is not root's."""
-        report_progress(f"trying to administer etcd with Secret {pins.client_secret}")
-        answer = await self._etcd.run(pins, pins.survivors[0].pod, ["user", "list"])
+        report_progress(f"trying to administer etcd with Secret {target.client_secret}")
+        answer = await self._etcd.run(target, target.survivors[0].pod, ["user", "list"])
         try:
             output_of("etcdctl user list", answer)
         except CommandFailed as error:
-            if kind_of(error) is not AnswerKind.FAILED:
+            if kind_of(error) is not OutcomeKind.FAILED:
                 raise
-            why = f"Secret {pins.client_secret} does not let etcdctl administer etcd: {error}"
+            why = f"Secret {target.client_secret} does not let etcdctl administer etcd: {error}"
             raise PreconditionFailed(why) from error
 
     async def _wait_until_ready(self, pod: Object) -> None:
@@ -135,13 +135,13 @@ class UtilityPodActivities:
             why = why_not_ready(await self._tools.cluster.get(POD, name, namespace))
             raise NotYet(f"{error}; {why}" if why else str(error)) from error
 
-    async def _node_answers(self, pins: Pins) -> bool:
-        node = await self._tools.cluster.get(NODE, pins.node)
+    async def _node_answers(self, target: ReplacementTarget) -> bool:
+        node = await self._tools.cluster.get(NODE, target.node)
         return node is None or node_is_ready(node)
 
-    def name(self, pins: Pins) -> str:
+    def name(self, target: ReplacementTarget) -> str:
         """Return the vendor's name: the prefix and the member's ordinal."""
-        return utility_pod_name(pins, self._tools.settings)
+        return utility_pod_name(target, self._tools.settings)
 
     async def _delete(self, attempt: Attempt, pod: Object, *, grace: int = 1) -> None:
         metadata = pod["metadata"]
@@ -157,29 +157,29 @@ class UtilityPodActivities:
             after=pod,
         )
 
-    def _is_left_over(self, pod: Object, order: Order) -> bool:
+    def _is_left_over(self, pod: Object, input: StepInput) -> bool:
         """Whether an earlier run, which this one continues, or a person with the runbook has left it."""
         run = (pod["metadata"].get("labels") or {}).get(RUN_LABEL)
-        left_by_run = run != order.fence.first_run_id and run in order.fence.previous_run_ids
-        return left_by_run or pod["metadata"]["uid"] == order.pins.stray_utility_uid
+        left_by_run = run != input.fence.first_run_id and run in input.fence.previous_run_ids
+        return left_by_run or pod["metadata"]["uid"] == input.target.stray_utility_uid
 
-    def _must_be_ours(self, pod: Object, order: Order) -> None:
+    def _must_be_ours(self, pod: Object, input: StepInput) -> None:
         name = pod["metadata"]["name"]
-        if not _is_ours(pod, order):
+        if not _is_ours(pod, input):
             raise PreconditionFailed(
                 f"there is a pod {name} that this replacement did not create: delete it, then start again"
             )
-        if not uses_claim(pod, order.pins.claim) and not order.pins.volume_to_leave:
-            raise PreconditionFailed(f"pod {name} does not mount {order.pins.claim}")
+        if not uses_claim(pod, input.target.claim) and not input.target.volume_to_leave:
+            raise PreconditionFailed(f"pod {name} does not mount {input.target.claim}")
 
-    async def _try_volume(self, order: Order, pod: Object) -> VolumeTrial:
+    async def _try_volume(self, input: StepInput, pod: Object) -> VolumeTrial:
         """Fail if the wipe would fail, or leave too little room; no retry repairs either."""
-        pins = order.pins
-        trial = await try_volume(self._tools.cluster, pins, pod, order.fence.first_run_id)
-        if pins.volume_to_leave:  # the Pod has an emptyDir instead, so only its tools matter
+        target = input.target
+        trial = await try_volume(self._tools.cluster, target, pod, input.fence.first_run_id)
+        if target.volume_to_leave:  # the Pod has an emptyDir instead, so only its tools matter
             trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
         if refusals := [f"{check.evidence} ({check.way_out})" for check in trial.checks if _refuses(check)]:
-            raise (NoProgress if pins.is_removed else PreconditionFailed)("; ".join(refusals))
+            raise (NoProgress if target.is_removed else PreconditionFailed)("; ".join(refusals))
         return trial
 
 
@@ -187,7 +187,7 @@ def _refuses(check: Check) -> bool:
     return check.verdict is Verdict.REFUSE
 
 
-def _is_ours(pod: Object, order: Order) -> bool:
+def _is_ours(pod: Object, input: StepInput) -> bool:
     """Whether this run, or one that it continues, has created the Pod."""
     run = (pod["metadata"].get("labels") or {}).get(RUN_LABEL)
-    return run is not None and run in (order.fence.first_run_id, *order.fence.previous_run_ids)
+    return run is not None and run in (input.fence.first_run_id, *input.fence.previous_run_ids)

@@ -10,11 +10,11 @@ from replace_etcd.cluster import CLAIM, POD, VOLUME, Object, Patch
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.removal import must_leave_no_member
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.cordon import release_node
-from replace_etcd.kubernetes.patches import added, guarded_patch, replaced, tested
-from replace_etcd.kubernetes.storage import KEPT_FOR, RETAIN
-from replace_etcd.models.orders import Left, Order
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.edits.cordon import release_node
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch, replaced, tested
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.steps import LeftInPlace, StepInput
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import report_progress, step
@@ -32,36 +32,38 @@ class VolumeClaimActivities:
         self._survivors = Survivors(tools)
 
     @step(attempt=120, total=1800, waits=True)
-    async def release_volume_claim(self, order: Order) -> Left:
+    async def release_volume_claim(self, input: StepInput) -> LeftInPlace:
         """Keep the volume, delete its claim by uid, and wait until the new pod has a node; done if it has one.
 
         `PreconditionFailed` if a member with this name or peer URL is still listed.
         """
-        pins = order.pins
-        async with fenced(self._tools, order) as attempt, guarded_edit(self._tools, attempt, pins):
-            must_leave_no_member(await self._survivors.members(pins), pins)
-            claim = await self._tools.cluster.get(CLAIM, pins.claim, pins.user_cluster)
-            is_old = claim is not None and claim["metadata"]["uid"] == pins.claim_uid
+        target = input.target
+        async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+            must_leave_no_member(await self._survivors.members(target), target)
+            claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
+            is_old = claim is not None and claim["metadata"]["uid"] == target.claim_uid
             if is_old:
-                await self._keep_volume(attempt, pins)
+                await self._keep_volume(attempt, target)
                 await attempt.check_before_change()
-                await self._tools.cluster.delete(CLAIM, pins.claim, pins.user_cluster, uid=pins.claim_uid)
-            await self._delete_pod(attempt, pins, has_old_claim=is_old)
-            await release_node(self._tools, attempt, pins)
-            node = await self._wait_for_node(pins)
-        left = f"PersistentVolume {pins.volume_to_leave} is kept, with the old data: see its annotation"
-        return Left(note=f"{pins.replica} is on {node} now, with a new volume", left=[left])
+                await self._tools.cluster.delete(
+                    CLAIM, target.claim, target.user_cluster, uid=target.claim_uid
+                )
+            await self._delete_pod(attempt, target, has_old_claim=is_old)
+            await release_node(self._tools, attempt, target)
+            node = await self._wait_for_node(target)
+        left = f"PersistentVolume {target.volume_to_leave} is kept, with the old data: see its annotation"
+        return LeftInPlace(note=f"{target.replica} is on {node} now, with a new volume", left=[left])
 
-    async def _keep_volume(self, attempt: Attempt, pins: Pins) -> None:
+    async def _keep_volume(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Set the reclaim policy to Retain, and note what it was; the volume must say so before its claim goes."""
-        name = pins.volume_to_leave
+        name = target.volume_to_leave
 
         def decide(found: Object | None) -> Patch:
             if found is None:
                 return []
             policy, annotations = found["spec"][POLICY], found["metadata"].get("annotations") or {}
             why = (
-                f"{pins.user_cluster}/{pins.claim} until {pins.node} was lost; its reclaim policy was {policy}."
+                f"{target.user_cluster}/{target.claim} until {target.node} was lost; its reclaim policy was {policy}."
                 " Delete this volume when nobody needs its data."
             )
             noted = {KEPT_FOR: why, **annotations}
@@ -78,20 +80,20 @@ class VolumeClaimActivities:
         if volume is not None and volume["spec"][POLICY] != RETAIN:
             raise NotYet(f"somebody sets the reclaim policy of PersistentVolume {name} back: its claim stays")
 
-    async def _delete_pod(self, attempt: Attempt, pins: Pins, *, has_old_claim: bool) -> None:
+    async def _delete_pod(self, attempt: Attempt, target: ReplacementTarget, *, has_old_claim: bool) -> None:
         """Delete a pod that was made for the old claim, or that waits: its successor comes with a claim.
 
         Older controllers create no claim for a pod that exists.
         """
-        pod = await self._tools.cluster.get(POD, pins.replica, pins.user_cluster)
+        pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is not None and (has_old_claim or not pod["spec"].get("nodeName")):
             await attempt.check_before_change()
             uid = pod["metadata"]["uid"]
-            await self._tools.cluster.delete(POD, pins.replica, pins.user_cluster, uid=uid)
+            await self._tools.cluster.delete(POD, target.replica, target.user_cluster, uid=uid)
 
-    async def _wait_for_node(self, pins: Pins) -> str:
+    async def _wait_for_node(self, target: ReplacementTarget) -> str:
         """Return the new pod's node; `NotYet` says in the scheduler's words why it has none."""
-        report_progress(f"waiting until the new pod {pins.replica} has a node")
+        report_progress(f"waiting until the new pod {target.replica} has a node")
         seen: Object = {}
 
         def is_placed(pod: Object | None) -> bool:
@@ -101,10 +103,10 @@ class VolumeClaimActivities:
 
         try:
             await self._tools.cluster.wait_for(
-                POD, pins.replica, pins.user_cluster, is_placed, seconds=PLACED_SECONDS
+                POD, target.replica, target.user_cluster, is_placed, seconds=PLACED_SECONDS
             )
         except NotYet as error:
             conditions = (seen.get("status") or {}).get("conditions") or []
             said = [each.get("message", "") for each in conditions if each["type"] == "PodScheduled"]
-            raise NotYet(f"{pins.replica} has no node yet: {''.join(said) or error}") from error
+            raise NotYet(f"{target.replica} has no node yet: {''.join(said) or error}") from error
         return str(seen["spec"]["nodeName"])

@@ -34,7 +34,7 @@ from tests.support.faults.nodes import Cluster, ModelCluster
 from tests.support.faults.proxy import Call
 from tests.support.faults.real_etcd import RealCluster
 from tests.support.faults.room import MADE_AT_ONCE, Room, a_room
-from workflows.survey import SurveyEtcd
+from workflows.survey_etcd import SurveyEtcd
 
 QUEUE = "benchmarks"
 REAL = "real"

@@ -1,4 +1,4 @@
-"""What was seen, turned into windows and waits; pure, on the clock of the witness (tests/unit/test_benchmarks.py)."""
+"""What was seen, turned into windows and waits; pure, on the clock of the witness (tests/unit/benchmarks/test_benchmarks.py)."""
 
 from __future__ import annotations
 

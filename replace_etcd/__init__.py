@@ -1,3 +1,7 @@
-"""What workflows and activities share, and what people touch: models, safety arithmetic, settings, CLI."""
+"""Everything but the workflows and the activities: models, clients, checks, the command line and the API."""
+
+from replace_etcd import compat
 
 __version__ = "0.3.0"
+
+compat.install()

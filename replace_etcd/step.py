@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, TypeVar
 from pydantic import BaseModel
 from temporalio import activity
 
-from replace_etcd.models.orders import Done
+from replace_etcd.models.steps import StepResult
 
 HEARTBEAT_SECONDS = 2.0
 HOUR = 3600.0
@@ -23,7 +23,7 @@ FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 
 Steps that restore something come first, and those during which the survivors have no PodDisruptionBudget."""
 P = ParamSpec("P")
-R = TypeVar("R", bound=Done)
+R = TypeVar("R", bound=StepResult)
 _progress: ContextVar[list[str]] = ContextVar("progress")
 
 
@@ -31,7 +31,7 @@ _progress: ContextVar[list[str]] = ContextVar("progress")
 class StepOptions:
     """What the workflow has to know about a step."""
 
-    order: type[BaseModel]
+    input: type[BaseModel]
     """Its input."""
     attempt: float
     """Seconds that one attempt may take."""
@@ -80,8 +80,8 @@ def step(
             return result.model_copy(update=times)
 
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
-        order = takes[0] if takes else BaseModel
-        options = StepOptions(order, attempt, total, limit, waits, interruptible, gives_back, priority, undo)
+        input = takes[0] if takes else BaseModel
+        options = StepOptions(input, attempt, total, limit, waits, interruptible, gives_back, priority, undo)
         setattr(run, "step_options", options)  # noqa: B010 - mypy knows no such attribute of a function
         return activity.defn(name=function.__name__)(run)
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from replace_etcd.audit.log import AuditLog, Messenger
 from replace_etcd.cluster import AdminCluster, Object
 from replace_etcd.models.record import Record
-from replace_etcd.node_list import NodeList
+from replace_etcd.runtime.node_list import NodeList
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import ReplacementRuns
 

@@ -3,4 +3,4 @@
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd import released_modules  # noqa: F401 - makes the names of earlier releases importable
+    import replace_etcd  # noqa: F401 - makes the names of earlier releases importable

@@ -5,7 +5,7 @@ from temporalio import workflow
 from workflows.engine.delivery import BY_A_RUN_OF_ITS_OWN, WORKFLOW_TYPE, deliver
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.orders import Undelivered
+    from replace_etcd.models.steps import Undelivered
 
 
 @workflow.defn(name=WORKFLOW_TYPE)

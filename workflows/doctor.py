@@ -13,7 +13,7 @@ from workflows.engine.input import accept
 
 with workflow.unsafe.imports_passed_through():
     from activities.doctor import DoctorActivities
-    from replace_etcd.models.diagnosis import WORKFLOW_TYPE, Diagnosis, DiagnosisRequest
+    from replace_etcd.models.doctor import WORKFLOW_TYPE, DoctorReport, DoctorRequest
     from replace_etcd.temporal.details import diagnosis_details
     from replace_etcd.temporal.text_limits import show_page
 
@@ -23,14 +23,14 @@ class DiagnoseWorker:
     """Asks the worker what it sees."""
 
     @workflow.run
-    async def run(self, submitted: Any = None) -> Diagnosis:
-        """Run it; the argument is the JSON of a `DiagnosisRequest`, or nothing."""
-        request = accept(DiagnosisRequest, submitted or {})
+    async def run(self, submitted: Any = None) -> DoctorReport:
+        """Run it; the argument is the JSON of a `DoctorRequest`, or nothing."""
+        request = accept(DoctorRequest, submitted or {})
         about = f" and {request.user_cluster}" if request.user_cluster else ""
         summary = f"the worker's view of the admin cluster{about}"
         seen = await start(DoctorActivities.diagnose, request, summary)
         show_page(diagnosis_details(seen.checks))
-        return Diagnosis(
+        return DoctorReport(
             user_cluster=request.user_cluster,
             checks=seen.checks,
             host=seen.host,

@@ -11,11 +11,11 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 from workflows.engine.audit import AuditTrail
-from workflows.engine.failed_replicas import FailedReplicas
 from workflows.engine.input import accept
-from workflows.engine.one_approval import OneApproval
 from workflows.engine.questions import APPROVAL
 from workflows.engine.report import ERROR_TYPES
+from workflows.fleet.approval import FleetApproval
+from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failed_replicas import (
@@ -25,7 +25,7 @@ with workflow.unsafe.imports_passed_through():
         FailedReplica,
         FailedReplicasRequest,
         FailedReplicasResult,
-        ReplicaTold,
+        ReplicaEvent,
         Stage,
         counts,
         first_reason,
@@ -55,7 +55,7 @@ class ReplaceFailedReplicas:
         del submitted
         self._audit = AuditTrail(self._show)
         self._replicas = FailedReplicas(state, self._tell_of)
-        self._people = OneApproval(self._replicas, self._audit, self._show)
+        self._people = FleetApproval(self._replicas, self._audit, self._show)
         self._outcome: Outcome | None = None
         self._reason = ""
 
@@ -224,7 +224,7 @@ class ReplaceFailedReplicas:
         self._people.confirm_node_down(reason)
 
     @workflow.signal(name="replica_told")
-    def replica_told(self, told: ReplicaTold) -> None:
+    def replica_told(self, told: ReplicaEvent) -> None:
         """A replacement that this run has started waits for people, or has ended."""
         self._replicas.hear(told)
         self._show()

@@ -22,22 +22,22 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.janitor import JanitorActivities as Janitor
     from activities.replacement_record import RecordActivities as Record
-    from replace_etcd.models.orders import Fence, RemovalSettled
-    from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
-    from replace_etcd.models.request import Limits
-    from replace_etcd.models.restoring import (
+    from replace_etcd.models.janitor import (
         ID_PREFIX,
         WORKFLOW_TYPE,
-        ProtectOrder,
+        JanitorAction,
+        ProtectInput,
         Restored,
         RestoreRequest,
         RestoreResult,
         Search,
         TakenOver,
-        TakeOverOrder,
-        Verdict,
+        TakeOverInput,
     )
+    from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+    from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome
+    from replace_etcd.models.steps import Fence, RemovalSettled
     from replace_etcd.temporal.admin_clusters import prefix_of
     from replace_etcd.temporal.details import restored_details, what_stays
     from replace_etcd.temporal.search_attributes import (
@@ -50,7 +50,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal.text_limits import keyword, show_page
 
 # What only a person may have put back: nobody can tell whether it lives, or it has ended and waits for the next start.
-ON_A_WORD = (Verdict.UNKNOWN, Verdict.STUCK, Verdict.CONCLUDED)
+ON_A_WORD = (JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED)
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
@@ -96,9 +96,9 @@ class RestoreInterruptedReplacement:
 
     async def _see_to(self, found: Restored, admin_cluster: str) -> Restored:
         """In a sweep: each restoration is a run of its own, under an id that keeps a second one out."""
-        if found.verdict is Verdict.STUCK:
+        if found.verdict is JanitorAction.STUCK:
             return await self._protect(found)
-        if found.verdict is not Verdict.INTERRUPTED:
+        if found.verdict is not JanitorAction.INTERRUPTED:
             return found
         wanted = f"{prefix_of(ID_PREFIX, admin_cluster)}{found.user_cluster}"
         try:
@@ -115,9 +115,9 @@ class RestoreInterruptedReplacement:
 
     async def _protect(self, found: Restored) -> Restored:
         """Nobody may take such a record; what is always safe is done, and one that fails does not stop the sweep."""
-        order = ProtectOrder(user_cluster=found.user_cluster, why=found.reason)
+        input = ProtectInput(user_cluster=found.user_cluster, why=found.reason)
         try:
-            done = await start(Janitor.protect_stuck_replacement, order, f"a budget for {found.user_cluster}")
+            done = await start(Janitor.protect_stuck_replacement, input, f"a budget for {found.user_cluster}")
         except ActivityError as error:
             return found.model_copy(
                 update={"reason": f"{found.reason}; no budget: {reason_of(error.cause or error)}"}
@@ -127,13 +127,13 @@ class RestoreInterruptedReplacement:
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:
         """Take the record over, then undo, or rest: by the furthest phase that its run has reached."""
         by_hand = _words(request) if found.verdict in ON_A_WORD else None
-        if found.verdict is not Verdict.INTERRUPTED and by_hand is None:
+        if found.verdict is not JanitorAction.INTERRUPTED and by_hand is None:
             return found
         try:
             taken = await self._take_over(found, by_hand)
             reason = await self._put_back(found, taken, by_hand)
         except StepFailed as late:
-            return self._ended(found, Verdict.LOST, f"{late.why}; this run changes nothing any more")
+            return self._ended(found, JanitorAction.LOST, f"{late.why}; this run changes nothing any more")
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
         return self._ended(found, found.verdict, reason, Outcome.INTERRUPTED)
 
@@ -146,12 +146,12 @@ class RestoreInterruptedReplacement:
             generation=0,
             phase=found.furthest,
         )
-        order = TakeOverOrder(
+        input = TakeOverInput(
             user_cluster=found.user_cluster, fence=fence, from_first_run=found.first_run_id, by_hand=by_hand
         )
         try:
             return await start(
-                Janitor.take_over_record, order, f"take over the record of {found.workflow_id}"
+                Janitor.take_over_record, input, f"take over the record of {found.workflow_id}"
             )
         except ActivityError as error:
             if isinstance(error.cause, ApplicationError) and error.cause.type == "LockLost":
@@ -161,7 +161,7 @@ class RestoreInterruptedReplacement:
     async def _put_back(self, found: Restored, taken: TakenOver, by_hand: str | None) -> str:
         """The same ways back that a run takes itself; returns the reason that is written down."""
         steps = self._steps
-        steps.bind(taken.pins, Limits(), previous_run_ids=taken.previous_run_ids)
+        steps.bind(taken.target, Limits(), previous_run_ids=taken.previous_run_ids)
         steps.enter(taken.furthest)
         self._compensations.expect_everything(taken.backup)
         ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
@@ -174,7 +174,7 @@ class RestoreInterruptedReplacement:
             await self._compensations.roll_back()
             return f"{ended}; {steps.how_much_is_back}"
         removed = settled.is_removed
-        stays = what_stays(taken.furthest, taken.pins, removed=removed)
+        stays = what_stays(taken.furthest, taken.target, removed=removed)
         reason = f"{ended}; {stays}; the next start continues from there"
         return await self._rest(reason, removed=removed)
 
@@ -195,7 +195,7 @@ class RestoreInterruptedReplacement:
         return reason
 
     def _ended(
-        self, found: Restored, verdict: Verdict, reason: str, outcome: Outcome | None = None
+        self, found: Restored, verdict: JanitorAction, reason: str, outcome: Outcome | None = None
     ) -> Restored:
         steps = self._steps
         return found.model_copy(

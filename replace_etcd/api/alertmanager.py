@@ -24,8 +24,8 @@ from replace_etcd.api.alerts import Acted, Alert
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services
-from replace_etcd.gather import gather
 from replace_etcd.models import Message
+from replace_etcd.runtime.gather import gather
 
 SOURCE = "alertmanager"
 USER_CLUSTERS_AT_ONCE = 2  # more would wait for the audit database, which takes one change at a time

@@ -16,7 +16,7 @@ from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Survey, SurveyR
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.questions import NoAnswer, ask_worker
+from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
 
 router = APIRouter(
     prefix="/v1/etcd-clusters",

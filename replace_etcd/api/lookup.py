@@ -18,7 +18,7 @@ from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services
 from replace_etcd.audit.spreadsheet import write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
-from replace_etcd.audit.views import Filters, Page, Story
+from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.audit.year import Year, year_of
 from replace_etcd.temporal import replacements
 
@@ -33,7 +33,7 @@ class Found:
     workflow_id: str
     run_id: str
     described: WorkflowExecutionDescription | None
-    story: Story | None
+    story: ReplacementDetails | None
 
     @property
     def is_running(self) -> bool:
@@ -82,7 +82,7 @@ def _check(services: Services, filters: Filters) -> None:
         services.of(filters.admin_cluster)
 
 
-async def find_story(services: Services, name: str) -> Story:
+async def find_story(services: Services, name: str) -> ReplacementDetails:
     """A replacement in the audit."""
     wanted = name if UUID.fullmatch(name) else replacements.workflow_id_of(name)
     try:
@@ -119,7 +119,7 @@ def admin_cluster_of(services: Services, found: Found) -> str:
     return next((name for name, its in services.task_queues.items() if its == task_queue), "")
 
 
-async def _find_story(services: Services, name: str, errors: list[str]) -> Story | None:
+async def _find_story(services: Services, name: str, errors: list[str]) -> ReplacementDetails | None:
     try:
         return await find_story(services, name)
     except Problem as problem:
@@ -129,7 +129,7 @@ async def _find_story(services: Services, name: str, errors: list[str]) -> Story
 
 
 async def _describe(
-    services: Services, name: str, story: Story | None, errors: list[str]
+    services: Services, name: str, story: ReplacementDetails | None, errors: list[str]
 ) -> WorkflowExecutionDescription | None:
     """The run in Temporal; None for a workflow of another type."""
     run_id = name if UUID.fullmatch(name) else None

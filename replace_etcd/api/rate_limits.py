@@ -7,7 +7,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable
 
-from replace_etcd.token_bucket import TokenBucket
+from replace_etcd.runtime.token_bucket import TokenBucket
 
 MOST_KEYS = 10_000
 

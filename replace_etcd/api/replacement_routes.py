@@ -8,13 +8,14 @@ from typing import Annotated
 from fastapi import APIRouter, Body, Depends, Header, Path, Query, Response
 from pydantic import AfterValidator, Field, StringConstraints
 
-from replace_etcd.api import answers, idempotent_start, lookup
-from replace_etcd.api.answers import Answered, Decision, Reason, Verdict
+from replace_etcd.api import answer_routes as answers
+from replace_etcd.api import idempotent_start, lookup
+from replace_etcd.api.answer_routes import Answered, ApprovalBody, Decision, Reason
 from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
 from replace_etcd.api.services import Given, temporal_errors
 from replace_etcd.api.state import Replacement, state_of
-from replace_etcd.audit.views import Filters, Page, Story
+from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import Input, Message
 from replace_etcd.models.request import FreeText, Namespace, ReplacementRequest, ReplicaName
 from replace_etcd.models.result import Outcome
@@ -171,7 +172,7 @@ async def show(services: Given, _caller: Reader, id: Id) -> Replacement:
 
 
 @router.get("/{id}/audit", summary="Show the audit of a replacement", responses=documented(404))
-async def audit(services: Given, _caller: Reader, id: Id) -> Story:
+async def audit(services: Given, _caller: Reader, id: Id) -> ReplacementDetails:
     """Who requested and approved it, the plan, each step with its evidence, and every event."""
     return await lookup.find_story(services, id)
 
@@ -179,17 +180,17 @@ async def audit(services: Given, _caller: Reader, id: Id) -> Story:
 @router.post(
     "/{id}/approve", summary="Approve a replacement that waits for approval", responses=documented(404, 409)
 )
-async def approve(services: Given, caller: Approver, id: Id, verdict: Verdict | None = None) -> Answered:
+async def approve(services: Given, caller: Approver, id: Id, verdict: ApprovalBody | None = None) -> Answered:
     """403 for the token that requested it."""
-    return await answers.decide(services, id, caller, update="approve", verdict=verdict or Verdict())
+    return await answers.decide(services, id, caller, update="approve", verdict=verdict or ApprovalBody())
 
 
 @router.post(
     "/{id}/decline", summary="Decline a replacement that waits for approval", responses=documented(404, 409)
 )
-async def decline(services: Given, caller: Approver, id: Id, verdict: Verdict | None = None) -> Answered:
+async def decline(services: Given, caller: Approver, id: Id, verdict: ApprovalBody | None = None) -> Answered:
     """The replacement ends, and nothing is changed."""
-    return await answers.decide(services, id, caller, update="decline", verdict=verdict or Verdict())
+    return await answers.decide(services, id, caller, update="decline", verdict=verdict or ApprovalBody())
 
 
 @router.post(

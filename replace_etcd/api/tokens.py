@@ -20,7 +20,7 @@ from pathlib import Path
 
 import structlog
 
-from replace_etcd.file_stamp import file_stamp
+from replace_etcd.runtime.file_stamp import file_stamp
 
 PREFIX = "retcd_"  # lets scanners for leaked secrets recognise one
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")

@@ -17,8 +17,8 @@ from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
 from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.models.orders import Done
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal.encrypted_history import decrypt
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption
 
@@ -172,7 +172,9 @@ class _HistoryReader:
             attempts=attempts,
             note=result.get("note", ""),
             error=error,
-            evidence={key: value for key, value in result.items() if key not in {*Done.model_fields, "plan"}},
+            evidence={
+                key: value for key, value in result.items() if key not in {*StepResult.model_fields, "plan"}
+            },
         )
 
     def _event(

@@ -12,7 +12,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from replace_etcd import __version__
 from replace_etcd.audit.timeline import lasted, timeline_of
-from replace_etcd.audit.views import Filters, Page, Story
+from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.audit.year import Year, state_of
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.plan import Member
@@ -34,7 +34,7 @@ class MemberRow:
     change: str
 
 
-def replacement_page(story: Story) -> str:
+def replacement_page(story: ReplacementDetails) -> str:
     """One replacement as a self-contained HTML page."""
     view = story.replacement
     end = view.finished_at or story.events[-1].at

@@ -15,15 +15,15 @@ from typing import Any, Self
 import aiohttp
 
 from replace_etcd.audit.log import Delivery
-from replace_etcd.models.notice import Asks, Notice, sentence
+from replace_etcd.models.notice import Notice, WaitReason, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
 
 Headers = dict[str, str]
 SIGNATURE, TIMESTAMP, DELIVERY = "Replace-Etcd-Signature", "Replace-Etcd-Timestamp", "Replace-Etcd-Delivery"
 SEVERITIES = {
-    Asks.WAITING_FOR_APPROVAL: "warning",
-    Asks.HELD: "critical",
+    WaitReason.WAITING_FOR_APPROVAL: "warning",
+    WaitReason.HELD: "critical",
     Outcome.LEFT_INCOMPLETE: "critical",
     Outcome.INTERRUPTED: "critical",
     Outcome.ROLLED_BACK: "error",

@@ -16,7 +16,7 @@ from replace_etcd.audit import chain, events, idempotency, queries, schema
 from replace_etcd.audit.idempotency import KeyConflict, Remembered
 from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable
-from replace_etcd.audit.views import Filters, Page, ReplacementView, Story, story_of
+from replace_etcd.audit.views import Filters, Page, ReplacementDetails, ReplacementView, story_of
 from replace_etcd.models.audit import AuditEvent, EventKind
 
 __all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "Remembered"]
@@ -82,7 +82,7 @@ class AuditStore:
             if (cursor := page.next_cursor) is None:
                 return
 
-    def show(self, run_id: str) -> Story | None:
+    def show(self, run_id: str) -> ReplacementDetails | None:
         """Everything about one run; None if there is no event of it."""
         found = self.events_of(run_id)
         return story_of(found) if found else None

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from replace_etcd.audit.unprotected import CHANGED_NOTHING, without_budget, without_fault_tolerance
-from replace_etcd.audit.views import StepView, Story
+from replace_etcd.audit.views import ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
 
 LEFT, WIDTH, ROW, TOP = 330.0, 1000.0, 24.0, 26.0
@@ -119,7 +119,7 @@ class _Scale:
         return found + middles
 
 
-def timeline_of(story: Story) -> Timeline | None:
+def timeline_of(story: ReplacementDetails) -> Timeline | None:
     """The timeline; None if there are no steps."""
     if not story.steps:
         return None
@@ -132,7 +132,7 @@ def timeline_of(story: Story) -> Timeline | None:
     return Timeline(first + ROW * len(bars) + 26, bars, bands, scale.ticks())
 
 
-def windows(story: Story, end: datetime) -> list[Window]:
+def windows(story: ReplacementDetails, end: datetime) -> list[Window]:
     """When the PodDisruptionBudget or the fault tolerance was missing, and when the run waited."""
     found = [
         Window("no PodDisruptionBudget", "nobudget", span.begin, span.end, span.is_open)
@@ -155,7 +155,7 @@ def lasted(seconds: float) -> str:
     return f"{seconds / 3600:.1f} h" if seconds < 2 * 86400 else f"{seconds / 86400:.1f} days"
 
 
-def _waits(story: Story, end: datetime) -> list[Window]:
+def _waits(story: ReplacementDetails, end: datetime) -> list[Window]:
     """Each question to people, until the next event."""
     found = []
     for number, event in enumerate(story.events):

@@ -101,7 +101,7 @@ class StepView(Step):
     by: str = ""
 
 
-class Story(Message):
+class ReplacementDetails(Message):
     """Everything about one replacement: its plan, each step, the result, and the events."""
 
     replacement: ReplacementView
@@ -141,14 +141,14 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
     )
 
 
-def story_of(events: Sequence[AuditEvent]) -> Story:
+def story_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
     """Everything about one run."""
     started, planned = _last(events, EventKind.STARTED), _last(events, EventKind.PLANNED)
     finished, end = _last(events, EventKind.FINISHED), _last(events, *ENDS)
     first_plan = next((event for event in events if event.kind is EventKind.PLANNED), None)
     result = finished.data.get("result") if finished else None
     steps = [StepView.model_validate(event.data) for event in events if event.kind is EventKind.STEP]
-    return Story(
+    return ReplacementDetails(
         replacement=view_of(events),
         request=_request(events),
         versions=started.data.get("versions", {}) if started else {},

@@ -12,7 +12,7 @@ from replace_etcd.cli import answers, api, audit, lab, start, status
 from replace_etcd.cli.demo import demo
 from replace_etcd.cli.plain_help import App
 from replace_etcd.cli.temporal_options import with_temporal_options
-from replace_etcd.process import leave_with
+from replace_etcd.runtime.process import run_and_exit
 
 TRY = "Try it on this machine"
 
@@ -51,4 +51,4 @@ app.add_typer(api.app, name="api", rich_help_panel="Serve")
 
 def main() -> None:
     """The entry point of the script `replace-etcd`."""
-    leave_with(app)
+    run_and_exit(app)

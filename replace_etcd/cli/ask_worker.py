@@ -10,7 +10,8 @@ from temporalio.client import Client
 from replace_etcd.cli import connection
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.models import Input, Message
-from replace_etcd.temporal import questions, replacements
+from replace_etcd.temporal import replacements
+from replace_etcd.temporal import worker_queries as questions
 from replace_etcd.temporal.details import invalid_input
 
 I = TypeVar("I", bound=Input)  # noqa: E741

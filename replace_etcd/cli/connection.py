@@ -12,7 +12,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import replacements, service
-from replace_etcd.temporal.answers import user_cluster_of
+from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
 
 

@@ -1,7 +1,7 @@
 """The options that several commands share, as annotated types for Typer.
 
 Their values are repeated here, because `--help` would start slowly if it imported the models;
-tests/unit/test_cli_options.py compares both.
+tests/unit/cli/test_options.py compares both.
 """
 
 from __future__ import annotations

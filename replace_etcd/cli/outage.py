@@ -11,7 +11,7 @@ from temporalio.service import RPCError
 
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.answers import user_cluster_of
+from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.outages import PASSING
 
 T = TypeVar("T")

@@ -21,7 +21,7 @@ from rich.text import Text
 from replace_etcd.cli.plan_view import print_plan_to_approve
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.temporal.answers import ANSWERS, command
+from replace_etcd.temporal.answer_commands import ANSWERS, command
 from replace_etcd.temporal.replacements import Attempt
 
 LONG_STEP_SECONDS = 5.0

@@ -16,15 +16,15 @@ from replace_etcd.diagnosis.etcd_log import TAIL_LINES
 from replace_etcd.diagnosis.evidence import Logs, MajorityView, MemberEvidence, NodeEvidence
 from replace_etcd.diagnosis.pod import BACK_OFF
 from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
-from replace_etcd.etcd.answers import Answer, answer_of
 from replace_etcd.etcd.client import EtcdClient, Place
+from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import HashKv
 from replace_etcd.etcd.keyspace import read_hashes
-from replace_etcd.gather import gather
-from replace_etcd.kubernetes.nodes import node_is_ready, node_of_volume
-from replace_etcd.kubernetes.pod_template import option
-from replace_etcd.kubernetes.scheduling import volume_fits
+from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.plan import Member
+from replace_etcd.runtime.gather import gather
 
 LOG_SECONDS = 5.0
 """A kubelet that hangs would take the whole time limit of a request."""
@@ -86,7 +86,7 @@ async def ask_majority(
     return MajorityView(members, alarms.value, hashes.value, hashes.words)
 
 
-def must_have_been_sent(answers: Iterable[Answer[Any]]) -> None:
+def must_have_been_sent(answers: Iterable[CommandOutcome[Any]]) -> None:
     """Raise `NotSent`, which says nothing about a member: this worker's rate limit kept it from asking."""
     for answer in answers:
         if isinstance(answer.error, NotSent):
@@ -173,14 +173,20 @@ def _written_elsewhere(member: MemberEvidence) -> str:
     return f"etcd writes it to {outputs}" if is_elsewhere else ""
 
 
-async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> Answer[str]:
+async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> CommandOutcome[str]:
     if not wanted:
-        return Answer()
+        return CommandOutcome()
     try:
         async with asyncio.timeout(LOG_SECONDS):
             text = await read()
     except TimeoutError:
-        return Answer(error=Unreachable(f"the kubelet has not sent the log within {LOG_SECONDS:.0f} s"))
+        return CommandOutcome(
+            error=Unreachable(f"the kubelet has not sent the log within {LOG_SECONDS:.0f} s")
+        )
     except (ClusterError, Unreachable) as error:
-        return Answer(error=error)
-    return Answer(error=Unreachable(text)) if text.startswith(LOG_IS_GONE) else Answer(value=text)
+        return CommandOutcome(error=error)
+    return (
+        CommandOutcome(error=Unreachable(text))
+        if text.startswith(LOG_IS_GONE)
+        else CommandOutcome(value=text)
+    )

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from replace_etcd.cluster import Object
-from replace_etcd.etcd.answers import Answer, AnswerKind
+from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import Alarm, HashKv, MemberStatus
 from replace_etcd.models.plan import Member
 
@@ -44,7 +44,7 @@ class MemberEvidence:
     name: str
     container: str
     pod: Object | None
-    answer: Answer[MemberStatus] | None = None
+    answer: CommandOutcome[MemberStatus] | None = None
     """The member's own view; None if the member was not asked."""
     is_held: bool = False
     """Whether the member lists the members although it gives no status, as during a defragmentation."""
@@ -75,7 +75,10 @@ class MemberEvidence:
     def could_not_be_asked(self) -> bool:
         """Whether the member may serve although it gave no status: a refused exec says nothing about a member."""
         may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
-        was_asked = self.answer is not None and self.answer.kind in (AnswerKind.OK, AnswerKind.NOT_REACHABLE)
+        was_asked = self.answer is not None and self.answer.kind in (
+            OutcomeKind.OK,
+            OutcomeKind.NOT_REACHABLE,
+        )
         return may_run and (self.is_held or not was_asked)
 
     @property

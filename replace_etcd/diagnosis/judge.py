@@ -11,7 +11,7 @@ from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
 

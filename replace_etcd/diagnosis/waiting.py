@@ -15,9 +15,9 @@ from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.errors import CannotStart, NotYet, RecordGone
 from replace_etcd.etcd.progress import PASSING, Progress, Reached
-from replace_etcd.kubernetes.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.etcd_diagnosis import Cause, MemberDiagnosis
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -45,9 +45,9 @@ CORDONED = "were unschedulable"
 class PodWatch:
     """Diagnoses a pod at intervals while a step polls."""
 
-    def __init__(self, tools: Toolbox, pins: Pins) -> None:
+    def __init__(self, tools: Toolbox, target: ReplacementTarget) -> None:
         self._tools = tools
-        self._pins = pins
+        self._target = target
         self._due = time.monotonic() + DIAGNOSIS_SECONDS
         self._found: MemberDiagnosis | None = None
         self._since = 0.0
@@ -65,11 +65,11 @@ class PodWatch:
         return self._found
 
     async def _renew(self, name: str) -> None:
-        cluster, pins = self._tools.cluster, self._pins
-        member = MemberEvidence(name, pins.container, await cluster.get(POD, name, pins.user_cluster))
-        member = await collect_member(cluster, pins.user_cluster, member)
-        node = await cluster.get(NODE, _node_of(member.pod) or pins.node)
-        if node is not None and (member.pod is None or _node_of(member.pod) or not pins.volume_can_move):
+        cluster, target = self._tools.cluster, self._target
+        member = MemberEvidence(name, target.container, await cluster.get(POD, name, target.user_cluster))
+        member = await collect_member(cluster, target.user_cluster, member)
+        node = await cluster.get(NODE, _node_of(member.pod) or target.node)
+        if node is not None and (member.pod is None or _node_of(member.pod) or not target.volume_can_move):
             member = await collect_node(cluster, member, [node])
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
         if finding.cause is Cause.HANGS or (finding.cause is Cause.STARTING and member.is_running):
@@ -78,7 +78,7 @@ class PodWatch:
             return
         if self._found is None or self._found.cause is not finding.cause:
             self._since = time.monotonic()
-        self._found = described(finding, member, await read_stateful_set(self._tools, pins))
+        self._found = described(finding, member, await read_stateful_set(self._tools, target))
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
 
 
@@ -99,9 +99,9 @@ def with_way_out(found: MemberDiagnosis) -> str:
     return f"{found}; {found.way_out}" if found.way_out else str(found)
 
 
-def naming_the_obstacle(reached: Reached, tools: Toolbox, pins: Pins) -> Reached:
+def naming_the_obstacle(reached: Reached, tools: Toolbox, target: ReplacementTarget) -> Reached:
     """Add the diagnosis of the new member to a poll that fails; `CannotStart` if waiting cannot help."""
-    watch = PodWatch(tools, pins)
+    watch = PodWatch(tools, target)
 
     async def watched(progress: Progress) -> bool:
         try:
@@ -112,7 +112,7 @@ def naming_the_obstacle(reached: Reached, tools: Toolbox, pins: Pins) -> Reached
             raise
         except PASSING as error:
             seen = str(error)
-        found = await watch.diagnosis(pins.replica)
+        found = await watch.diagnosis(target.replica)
         if found and watch.waiting_cannot_help:
             raise CannotStart(f"the new member cannot join, and waiting does not help: {with_way_out(found)}")
         raise NotYet(with_way_out(found) if found else seen)
@@ -121,12 +121,12 @@ def naming_the_obstacle(reached: Reached, tools: Toolbox, pins: Pins) -> Reached
 
 
 @asynccontextmanager
-async def explaining_timeout(tools: Toolbox, pins: Pins, pod: str) -> AsyncIterator[None]:
+async def explaining_timeout(tools: Toolbox, target: ReplacementTarget, pod: str) -> AsyncIterator[None]:
     """Add the diagnosis of a pod to a wait for that pod whose time is over."""
     try:
         yield
     except NotYet as error:
-        found = await PodWatch(tools, pins).diagnosis(pod, at_once=True)
+        found = await PodWatch(tools, target).diagnosis(pod, at_once=True)
         raise NotYet(f"{error}; {with_way_out(found)}" if found else str(error)) from error
 
 

@@ -17,9 +17,9 @@ from replace_etcd.errors import (
     OutcomeUnknown,
     ReplacementError,
 )
-from replace_etcd.etcd.answers import words_of
-from replace_etcd.etcd.at_once import answers_in, in_one_command
+from replace_etcd.etcd.batch import answers_in, in_one_command
 from replace_etcd.etcd.client_pod import ClientPod, needs_client_pod
+from replace_etcd.etcd.command_results import words_of
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -32,10 +32,10 @@ from replace_etcd.etcd.etcdctl import (
     parse_status,
     who_answered,
 )
-from replace_etcd.gather import gather
-from replace_etcd.kubernetes.client_pod import CONTAINER, access_in_client_pod, client_pod_name
-from replace_etcd.kubernetes.etcdctl_access import documented_access
-from replace_etcd.models.plan import EtcdctlAccess, Member, Pins
+from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.plan import EtcdctlAccess, Member, ReplacementTarget
+from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 EXEC_MARGIN_SECONDS = 10.0
@@ -85,12 +85,12 @@ class EtcdClient:
         """Run `etcdctl` in a pod, against its own member unless an endpoint is named.
 
         The client Pod runs it instead if only that one may.
-        The exec goes through the API server (`replace_etcd/kubernetes/admin_cluster.py`).
+        The exec goes through the API server (`replace_etcd/kubernetes/client/admin_cluster.py`).
         """
         limit = seconds or self._tools.settings.command_timeout_seconds
         access = self._access(place, arguments)
         command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
-        if isinstance(place, Pins) and needs_client_pod(place, arguments):
+        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
             return await self._client_pod.execute(
                 place, command, arguments, seconds=limit + EXEC_MARGIN_SECONDS
             )
@@ -101,28 +101,30 @@ class EtcdClient:
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
         """Return what a person types to do the same as `run`."""
         access, where = self._access(place, arguments), f"{pod} -c {place.container}"
-        if isinstance(place, Pins) and needs_client_pod(place, arguments):
+        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
             where = f"{client_pod_name(self._tools.settings)} -c {CONTAINER}"
         command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
         return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
 
     def _access(self, place: Place, arguments: list[str]) -> EtcdctlAccess:
-        if isinstance(place, Pins) and needs_client_pod(place, arguments):
+        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
             return access_in_client_pod(place, self._tools.settings)
         return place.etcdctl or documented_access(self._tools.settings)
 
-    async def run_in_any(self, pins: Pins, arguments: list[str], *, turn: int = 0) -> CommandResult:
+    async def run_in_any(
+        self, target: ReplacementTarget, arguments: list[str], *, turn: int = 0
+    ) -> CommandResult:
         """Run in the first survivor that takes the command; only one that never started is tried elsewhere.
 
         Each `turn` begins with the next survivor. `NotSent` where one of them was not even asked: a retry may ask it.
         """
         refused: list[NotStarted] = []
-        first = turn % len(pins.survivors)
-        for survivor in pins.survivors[first:] + pins.survivors[:first]:
+        first = turn % len(target.survivors)
+        for survivor in target.survivors[first:] + target.survivors[:first]:
             try:
-                return await self.run(pins, survivor.pod, arguments)
+                return await self.run(target, survivor.pod, arguments)
             except NotStarted as error:
-                if needs_client_pod(pins, arguments):  # the same Pod would run it for every survivor
+                if needs_client_pod(target, arguments):  # the same Pod would run it for every survivor
                     raise
                 refused.append(error)
         raise next((error for error in refused if isinstance(error, NotSent)), refused[-1])
@@ -152,27 +154,27 @@ class EtcdClient:
         return EtcdClient(self._tools, {**self._known, **dict(zip(questions, answers, strict=True))})
 
     async def having_asked_through(
-        self, pins: Pins, pod: str, question: list[str], *, own: list[str] | None = None
+        self, target: ReplacementTarget, pod: str, question: list[str], *, own: list[str] | None = None
     ) -> "EtcdClient":
         """Ask a pod's own member and the survivors for their status or member list, by one exec in that pod.
 
         The client that is returned knows the answers. It asks a member in its own pod if that did not answer here, or
         if another one answered at its URL. With `own`, the pod's own member is asked that instead.
         """
-        tools, others = self._tools, [each for each in pins.survivors if each.pod != pod]
-        reachable = pins.user_cluster not in tools.without_shell | tools.asked_apart
+        tools, others = self._tools, [each for each in target.survivors if each.pod != pod]
+        reachable = target.user_cluster not in tools.without_shell | tools.asked_apart
         questions = {pod: own or question} | {each.pod: question for each in others}
-        allowed = not any(needs_client_pod(pins, asked) for asked in questions.values())
+        allowed = not any(needs_client_pod(target, asked) for asked in questions.values())
         if not (reachable and allowed and all(survivor.client_urls for survivor in others)):
             return self
-        access = pins.etcdctl or documented_access(tools.settings)
+        access = target.etcdctl or documented_access(tools.settings)
         endpoints = {pod: access.endpoint_in(pod)} | {each.pod: each.client_urls[0] for each in others}
         commands = [
             etcdctl(questions[of], access, endpoint=endpoint, seconds=THROUGH_SECONDS)
             for of, endpoint in endpoints.items()
         ]
         try:
-            answers = await self._run_at_once(pins, pod, commands, seconds=THROUGH_SECONDS * len(commands))
+            answers = await self._run_at_once(target, pod, commands, seconds=THROUGH_SECONDS * len(commands))
         except ReplacementError:  # each member will say why
             return self
         planned = {survivor.pod: survivor.member_id for survivor in others}
@@ -182,7 +184,7 @@ class EtcdClient:
             if answer.exit_code == 0 and planned.get(of) in (None, who_answered(answer.stdout))
         }
         if pod in known and len(known) < len(endpoints):
-            tools.asked_apart.add(pins.user_cluster)
+            tools.asked_apart.add(target.user_cluster)
         return EtcdClient(tools, known)
 
     def known_answer(self, pod: str, question: list[str]) -> CommandResult | None:
@@ -191,7 +193,7 @@ class EtcdClient:
         return answer if isinstance(answer, CommandResult) and answer.exit_code == 0 else None
 
     async def _ask_at_once(self, place: Place, pod: str, questions: Sequence[list[str]]) -> Known:
-        if isinstance(place, Pins):
+        if isinstance(place, ReplacementTarget):
             questions = [question for question in questions if not needs_client_pod(place, question)]
         if len(questions) < 2 or place.user_cluster in self._tools.without_shell:
             return {}

@@ -4,7 +4,7 @@ from datetime import datetime
 from typing import TypeGuard
 
 from replace_etcd.cluster import Object
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 
 SEEN_SECONDS = 30.0
 SHARE_BY_PREFLIGHT = 0.5
@@ -32,19 +32,19 @@ def still_to_watch(whole: float, since: datetime | None, now: datetime, attempt:
     return whole - seen if 0 < seen <= SHARE_BY_PREFLIGHT * whole else whole
 
 
-def recorded_seconds(pod: Object | None, pins: Pins, now: datetime | None) -> float:
+def recorded_seconds(pod: Object | None, target: ReplacementTarget, now: datetime | None) -> float:
     """How long Kubernetes has seen the member fail: so much of the watch is over before it begins.
 
     The pod is not Ready since then, and its container does not run. Where it runs, etcd may hang, or be about to serve:
     only the member itself tells. `now` is the API server's time.
     """
-    if pod is None or now is None or pod["metadata"]["uid"] != pins.pod_uid:
+    if pod is None or now is None or pod["metadata"]["uid"] != target.pod_uid:
         return 0.0
     status = pod.get("status") or {}
     states = [
         each.get("state") or {}
         for each in status.get("containerStatuses") or []
-        if each["name"] == pins.container
+        if each["name"] == target.container
     ]
     since = [
         datetime.fromisoformat(each["lastTransitionTime"])

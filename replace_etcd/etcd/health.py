@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
-from replace_etcd.etcd.answers import Answer, answer_of
 from replace_etcd.etcd.client import EtcdClient, Place
+from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -21,8 +21,8 @@ from replace_etcd.etcd.etcdctl import (
     MemberStatus,
 )
 from replace_etcd.etcd.keyspace import NEWEST_HASH, hash_difference, hash_like
-from replace_etcd.gather import gather
-from replace_etcd.models.plan import Member, Pins
+from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.runtime.gather import gather
 
 CLOSE_RAFT_INDEXES = 5000
 """As far as a survivor may lag: etcd keeps that many entries for slow followers."""
@@ -35,7 +35,7 @@ class ClusterHealth:
 
     statuses: dict[str, MemberStatus]
     """By pod, of each member that answered."""
-    silent: dict[str, Answer[MemberStatus]] = field(default_factory=dict)
+    silent: dict[str, CommandOutcome[MemberStatus]] = field(default_factory=dict)
     """By pod, why there is no status, in the words of the tool that was asked."""
     members: list[Member] | None = None
     """The list on which all agree that were asked for it; None where that is not known."""
@@ -98,11 +98,11 @@ class ClusterHealth:
         return {pod: why for pod, why in troubles.items() if why}
 
 
-def unplanned_members(health: ClusterHealth, pins: Pins) -> list[str]:
+def unplanned_members(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
     """The survivors whose pods answer as another member than that of the plan."""
     return [
         f"survivor {survivor.pod} is member {status.member_id}, not {survivor.member_id}"
-        for survivor in pins.survivors
+        for survivor in target.survivors
         if (status := health.statuses.get(survivor.pod)) and status.member_id != survivor.member_id
     ]
 
@@ -112,7 +112,7 @@ async def read_statuses(
 ) -> ClusterHealth:
     """Ask every pod's own member for its status, all at once."""
 
-    async def ask(pod: str) -> Answer[MemberStatus]:
+    async def ask(pod: str) -> CommandOutcome[MemberStatus]:
         return await answer_of(partial(etcd.status, place, pod, seconds=seconds), tries=tries)
 
     answers = dict(zip(pods, await gather(*(ask(pod) for pod in pods)), strict=True))

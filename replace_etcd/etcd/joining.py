@@ -13,14 +13,14 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
 )
-from replace_etcd.etcd.answers import answer_of, words_of
+from replace_etcd.etcd.command_results import answer_of, words_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST, MemberStatus, same_member
 from replace_etcd.etcd.progress import PASSING, Progress, Reached, wait_until
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
-from replace_etcd.kubernetes.cordon import keep_cordoned
-from replace_etcd.kubernetes.patches import ChangePermit
-from replace_etcd.models.orders import MemberAdded
-from replace_etcd.models.plan import Member, Pins
+from replace_etcd.kubernetes.edits.cordon import keep_cordoned
+from replace_etcd.kubernetes.edits.patches import ChangePermit
+from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.steps import MemberAdded
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -30,44 +30,44 @@ ADD_SECONDS = 60.0
 IMAGE_SECONDS = 90.0
 
 
-def successor_of(members: list[Member], pins: Pins) -> Member | None:
+def successor_of(members: list[Member], target: ReplacementTarget) -> Member | None:
     """The member that has the name or a peer URL of the removed one."""
     for member in members:
-        if same_member(member, pins.member_name, pins.peer_urls):
-            if member.id == pins.member_id:
-                raise PreconditionFailed(f"member {pins.member_id} is still listed")
+        if same_member(member, target.member_name, target.peer_urls):
+            if member.id == target.member_id:
+                raise PreconditionFailed(f"member {target.member_id} is still listed")
             return member
     return None
 
 
 async def add_until_listed(
-    tools: Toolbox, survivors: Survivors, permit: ChangePermit, pins: Pins
+    tools: Toolbox, survivors: Survivors, permit: ChangePermit, target: ReplacementTarget
 ) -> MemberAdded:
     """Add the member until every survivor lists it; `OutcomeUnknown`, with etcd's last answer, if that takes too long.
 
     A member refuses unless it has been connected to every other one for 5 s, as right after a removal. That is its own
     view, so the survivors are asked in turn.
     """
-    learner = ["--learner"] if pins.join_as_learner else []
-    command = ["member", "add", pins.member_name, f"--peer-urls={','.join(pins.peer_urls)}", *learner]
+    learner = ["--learner"] if target.join_as_learner else []
+    command = ["member", "add", target.member_name, f"--peer-urls={','.join(target.peer_urls)}", *learner]
     refusals, said = 0, "the survivors do not list it"
     try:
         async with asyncio.timeout(ADD_SECONDS):
             while True:
-                members = await survivors.members(pins)
-                if added := successor_of(members, pins):
+                members = await survivors.members(target)
+                if added := successor_of(members, target):
                     kind = "learner" if added.learner else "voter"
                     return MemberAdded(member_id=added.id, members=members, note=f"{added.id}, {kind}")
-                await keep_cordoned(tools, permit, pins)
+                await keep_cordoned(tools, permit, target)
                 await permit.check_before_change()
-                answer = await survivors.run_in_any(pins, command, turn=refusals)
+                answer = await survivors.run_in_any(target, command, turn=refusals)
                 if answer.exit_code != 0:
                     refusals, said = refusals + 1, words_of(answer.stderr)
                     report_progress(f"etcd does not accept the new member yet: {said}")
                     await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
         raise OutcomeUnknown(
-            f"etcd has not added {pins.member_name} within {ADD_SECONDS:.0f} s: {said};"
+            f"etcd has not added {target.member_name} within {ADD_SECONDS:.0f} s: {said};"
             " check that all other members run and reach each other"
         ) from None
 
@@ -75,7 +75,7 @@ async def add_until_listed(
 async def wait_for_image(
     tools: Toolbox,
     survivors: Survivors,
-    pins: Pins,
+    target: ReplacementTarget,
     explained: Callable[[Reached], Reached] = lambda reached: reached,
 ) -> MemberAdded:
     """Wait until the image has added the new member, and that has started; `NotYet` where it takes too long.
@@ -87,9 +87,9 @@ async def wait_for_image(
 
     async def has_started(progress: Progress) -> bool:
         nonlocal found
-        members = await survivors.members(pins)
-        added = successor_of(members, pins)
-        progress.report(f"the image of {pins.replica} has {'added it' if added else 'not added it yet'}")
+        members = await survivors.members(target)
+        added = successor_of(members, target)
+        progress.report(f"the image of {target.replica} has {'added it' if added else 'not added it yet'}")
         if added is None or not added.started:
             return False
         found = MemberAdded(member_id=added.id, members=members, note=f"{added.id}, added by the image")
@@ -97,7 +97,7 @@ async def wait_for_image(
 
     try:
         await wait_until(
-            explained(has_started), f"{pins.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS
+            explained(has_started), f"{target.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS
         )
     except CannotStart:
         raise
@@ -107,24 +107,24 @@ async def wait_for_image(
 
 
 async def watch_new_pod(
-    tools: Toolbox, pins: Pins, holds: Callable[[Object], bool], *, seconds: float
+    tools: Toolbox, target: ReplacementTarget, holds: Callable[[Object], bool], *, seconds: float
 ) -> Object | None:
     """Wait a while for what Kubernetes announces of the new member's pod, since a poll of etcd costs an exec.
 
     None if it has not come: the polls that follow find out why.
     """
-    report_progress(f"waiting for pod {pins.replica}")
+    report_progress(f"waiting for pod {target.replica}")
     try:
         return await tools.cluster.wait_for(
             POD,
-            pins.replica,
-            pins.user_cluster,
+            target.replica,
+            target.user_cluster,
             lambda pod: pod is None or holds(pod),
             seconds=min(seconds, WATCH_SECONDS),
             exists=True,
         )
     except PASSING as error:
-        report_progress(f"waiting for pod {pins.replica}: {error}")
+        report_progress(f"waiting for pod {target.replica}: {error}")
         return None
 
 
@@ -137,7 +137,7 @@ def find_member(members: list[Member], member_id: str) -> Member:
 
 
 async def promote_when_it_answers(
-    survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str
+    survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str
 ) -> bool:
     """Wait a while for the learner's first answer, and promote it then; whether that has made it a voter.
 
@@ -145,10 +145,10 @@ async def promote_when_it_answers(
     """
     report_progress(f"waiting until learner {member_id} answers")
     try:
-        status = await survivors.status(pins, pins.replica, seconds=WATCH_SECONDS)
+        status = await survivors.status(target, target.replica, seconds=WATCH_SECONDS)
         is_the_learner = status.member_id == member_id and status.learner
         return is_the_learner and not await _send_promotion(
-            survivors, permit, pins, member_id, status.leader_id
+            survivors, permit, target, member_id, status.leader_id
         )
     except RecordGone:
         raise
@@ -158,25 +158,25 @@ async def promote_when_it_answers(
 
 
 async def promote(
-    survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str, progress: Progress
+    survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str, progress: Progress
 ) -> bool:
     """Promote the learner if etcd finds it in sync; whether it is a voter now.
 
     One survivor's list is enough, since nothing is lost by asking for a promotion once more.
     """
-    member = find_member(await survivors.members_by_any(pins), member_id)
+    member = find_member(await survivors.members_by_any(target), member_id)
     if not member.learner:
         return True
     progress.see("started" if member.started else "listed")
     if not member.started:
         progress.report(f"learner {member_id} is added; it has not started yet")
         return False
-    survivor = await survivors.status(pins, pins.survivors[0].pod)
-    refusal = await _send_promotion(survivors, permit, pins, member_id, survivor.leader_id)
+    survivor = await survivors.status(target, target.survivors[0].pod)
+    refusal = await _send_promotion(survivors, permit, target, member_id, survivor.leader_id)
     if not refusal:
         return True
-    learner = await answer_of(partial(survivors.status, pins, pins.replica))
-    distance = f"learner {pins.member_name} does not answer yet: it starts, or receives the snapshot"
+    learner = await answer_of(partial(survivors.status, target, target.replica))
+    distance = f"learner {target.member_name} does not answer yet: it starts, or receives the snapshot"
     if learner.value is not None:
         distance = how_far(learner.value, survivor)
         progress.see(learner.value.raft_applied_index)
@@ -185,27 +185,27 @@ async def promote(
 
 
 async def _send_promotion(
-    survivors: Survivors, permit: ChangePermit, pins: Pins, member_id: str, leader_id: str
+    survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str, leader_id: str
 ) -> str:
     """Send the promotion to the leader, and return etcd's refusal; empty if the learner is promoted.
 
     A follower passes a promotion on without an identity by certificate, so with authentication the leader refuses it.
     """
-    turn = next((number for number, each in enumerate(pins.survivors) if each.member_id == leader_id), 0)
+    turn = next((number for number, each in enumerate(target.survivors) if each.member_id == leader_id), 0)
     await permit.check_before_change()
-    answer = await survivors.run_in_any(pins, ["member", "promote", member_id], turn=turn)
+    answer = await survivors.run_in_any(target, ["member", "promote", member_id], turn=turn)
     return "" if answer.exit_code == 0 else words_of(answer.stderr) or f"exit code {answer.exit_code}"
 
 
 async def serving_members(
-    survivors: Survivors, pins: Pins, member_id: str, progress: Progress
+    survivors: Survivors, target: ReplacementTarget, member_id: str, progress: Progress
 ) -> list[Member]:
     """The member list on which all agree, once the new member is a started voter that answers by itself; else empty."""
-    etcd = await survivors.having_asked_through(pins, pins.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
-    members = await etcd.agreed_members(pins, pods_of_survivors(pins))
+    etcd = await survivors.having_asked_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
+    members = await etcd.agreed_members(target, pods_of_survivors(target))
     member = find_member(members, member_id)
     progress.see("started" if member.started else "listed")  # also where it does not answer yet
-    status = await etcd.status(pins, pins.replica)
+    status = await etcd.status(target, target.replica)
     trouble = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
     progress.report(
         f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{trouble}"

@@ -7,7 +7,7 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
 from replace_etcd.etcd.etcdctl import HashKv, parse_hash
-from replace_etcd.gather import gather
+from replace_etcd.runtime.gather import gather
 
 NEWEST_HASH = ["endpoint", "hashkv", "-w", "json"]
 HASH_SECONDS = 30.0

@@ -4,7 +4,6 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.backoff import pause_after
 from replace_etcd.errors import (
     ClusterError,
     CommandFailed,
@@ -16,6 +15,7 @@ from replace_etcd.errors import (
     RecordGone,
     Unreachable,
 )
+from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 

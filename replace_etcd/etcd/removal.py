@@ -11,7 +11,7 @@ from replace_etcd.errors import NotSent, OutcomeUnknown, PreconditionFailed, Rep
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import same_member
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.models.plan import Member, Pins
+from replace_etcd.models.plan import Member, ReplacementTarget
 from replace_etcd.step import report_progress
 
 POLL_SECONDS = 0.2
@@ -34,46 +34,46 @@ def is_listed(members: list[Member], member_id: str) -> bool:
     return any(member.id == member_id for member in members)
 
 
-def must_have_no_successor(members: list[Member], pins: Pins) -> None:
+def must_have_no_successor(members: list[Member], target: ReplacementTarget) -> None:
     """No other id has the name or a peer URL: to remove by name would remove the new member."""
     for member in members:
-        if member.id != pins.member_id and same_member(member, pins.member_name, pins.peer_urls):
-            raise PreconditionFailed(f"member {member.id} has the name or a peer URL of {pins.member_id}")
+        if member.id != target.member_id and same_member(member, target.member_name, target.peer_urls):
+            raise PreconditionFailed(f"member {member.id} has the name or a peer URL of {target.member_id}")
 
 
-def must_leave_no_member(members: list[Member], pins: Pins) -> None:
+def must_leave_no_member(members: list[Member], target: ReplacementTarget) -> None:
     """No member has the name or a peer URL, but one that somebody has added and that has never started.
 
     A voter whose data is gone, and that is still listed, would rejoin without the votes that it gave.
     """
     for member in members:
-        if not same_member(member, pins.member_name, pins.peer_urls):
+        if not same_member(member, target.member_name, target.peer_urls):
             continue
-        if member.id != pins.added_member_id or member.started:
+        if member.id != target.added_member_id or member.started:
             raise PreconditionFailed(
                 f"member {member.id} is still listed with this name or peer URL, so nothing was deleted"
             )
 
 
-async def wait_until_applied(survivors: Survivors, pins: Pins) -> list[Member]:
+async def wait_until_applied(survivors: Survivors, target: ReplacementTarget) -> list[Member]:
     """The member list without the removed member; `OutcomeUnknown` where that takes too long."""
     try:
         async with asyncio.timeout(APPLIED_SECONDS):
             while True:
-                members = await survivors.members(pins)
-                if not is_listed(members, pins.member_id):
+                members = await survivors.members(target)
+                if not is_listed(members, target.member_id):
                     return members
                 await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
         raise OutcomeUnknown(
-            f"the survivors still list member {pins.member_id}; its removal may be applied at any moment"
+            f"the survivors still list member {target.member_id}; its removal may be applied at any moment"
         ) from None
 
 
-async def is_still_listed(survivors: Survivors, pins: Pins) -> bool | None:
+async def is_still_listed(survivors: Survivors, target: ReplacementTarget) -> bool | None:
     """Whether the survivors list the member; None where they cannot say."""
     try:
-        return is_listed(await survivors.members(pins), pins.member_id)
+        return is_listed(await survivors.members(target), target.member_id)
     except NotSent:  # this worker had no turn to ask: the next attempt may have one
         raise
     except ReplacementError as error:
@@ -81,7 +81,7 @@ async def is_still_listed(survivors: Survivors, pins: Pins) -> bool | None:
         return None
 
 
-async def is_lost(survivors: Survivors, pins: Pins) -> bool:
+async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
     """Whether the removal will never be applied: for some seconds every survivor lists the member all the same.
 
     A linearizable read waits until a member has applied everything that is committed: only then does its own list count
@@ -91,10 +91,10 @@ async def is_lost(survivors: Survivors, pins: Pins) -> bool:
     until = time.monotonic() + LOST_SECONDS
     try:
         while True:
-            for survivor in pins.survivors:
-                read = await survivors.run(pins, survivor.pod, ["get", "replace-etcd"])
+            for survivor in target.survivors:
+                read = await survivors.run(target, survivor.pod, ["get", "replace-etcd"])
                 output_of("etcdctl get", read)
-            if not is_listed(await survivors.members(pins), pins.member_id):
+            if not is_listed(await survivors.members(target), target.member_id):
                 return False
             if time.monotonic() > until:
                 return True
@@ -106,13 +106,13 @@ async def is_lost(survivors: Survivors, pins: Pins) -> bool:
         return False
 
 
-async def find_out(survivors: Survivors, pins: Pins) -> SentRemoval:
+async def find_out(survivors: Survivors, target: ReplacementTarget) -> SentRemoval:
     """What became of a removal of which there is no record."""
     until = time.monotonic() + ASKED_SECONDS
     while time.monotonic() < until:
-        if await is_lost(survivors, pins):
+        if await is_lost(survivors, target):
             return SentRemoval.LOST
-        if await is_still_listed(survivors, pins) is False:
+        if await is_still_listed(survivors, target) is False:
             return SentRemoval.APPLIED
         await asyncio.sleep(POLL_SECONDS)
     return SentRemoval.UNKNOWN

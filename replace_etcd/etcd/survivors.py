@@ -29,8 +29,8 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
 )
 from replace_etcd.etcd.health import read_statuses, unplanned_members
-from replace_etcd.gather import gather
-from replace_etcd.models.plan import Member, Pins, Survivor
+from replace_etcd.models.plan import Member, ReplacementTarget, Survivor
+from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 
 __all__ = ["Place", "Survivors", "output_of"]
@@ -49,19 +49,19 @@ ASKED_TIMES = 3
 class Survivors(EtcdClient):
     """Asks all of them, or whichever takes a command."""
 
-    async def members(self, pins: Pins) -> list[Member]:
+    async def members(self, target: ReplacementTarget) -> list[Member]:
         """The member list that every survivor confirms; `NotYet` while they differ."""
-        pods = pods_of_survivors(pins)
-        etcd = await self.having_asked_through(pins, pods[0], MEMBER_LIST)
-        return await etcd.agreed_members(pins, pods)
+        pods = pods_of_survivors(target)
+        etcd = await self.having_asked_through(target, pods[0], MEMBER_LIST)
+        return await etcd.agreed_members(target, pods)
 
-    async def members_by_any(self, pins: Pins) -> list[Member]:
+    async def members_by_any(self, target: ReplacementTarget) -> list[Member]:
         """The member list as one survivor tells it: enough where a wrong answer does no harm."""
-        return parse_members(output_of("etcdctl member list", await self.run_in_any(pins, MEMBER_LIST)))
+        return parse_members(output_of("etcdctl member list", await self.run_in_any(target, MEMBER_LIST)))
 
-    async def alarms(self, pins: Pins) -> list[Alarm]:
+    async def alarms(self, target: ReplacementTarget) -> list[Alarm]:
         """The alarms of the whole cluster, as one survivor tells them."""
-        return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(pins, ALARM_LIST)))
+        return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(target, ALARM_LIST)))
 
     async def may_serve(self, place: Place, pod: Object) -> bool:
         """Whether a pod's own member answers; one whose container runs and that cannot be asked may serve, too.
@@ -84,58 +84,58 @@ class Survivors(EtcdClient):
                 return True
         return True
 
-    async def answers(self, pins: Pins, survivor: Survivor, *, seconds: float) -> bool:
+    async def answers(self, target: ReplacementTarget, survivor: Survivor, *, seconds: float) -> bool:
         """Whether the pinned member answers a survivor; one that is dead costs the whole time."""
-        for url in pins.client_urls:
+        for url in target.client_urls:
             try:
-                status = await self.status(pins, survivor.pod, endpoint=url, seconds=seconds)
+                status = await self.status(target, survivor.pod, endpoint=url, seconds=seconds)
             except CommandFailed:
                 continue
-            if status.member_id == pins.member_id:  # an advertised 127.0.0.1 is the survivor itself
+            if status.member_id == target.member_id:  # an advertised 127.0.0.1 is the survivor itself
                 return True
         return False
 
-    async def must_still_fail(self, pins: Pins, *, seconds: float) -> None:
+    async def must_still_fail(self, target: ReplacementTarget, *, seconds: float) -> None:
         """Probe the failed member until the time is over; `Recovered` where it answers.
 
         The last probe ends with the time, and no sooner: a member that is about to recover must be seen to.
         """
-        if pins.is_proved_wrong:  # it answers, and its data does not become right by waiting
-            await self.must_be_healthy(pins)
+        if target.is_proved_wrong:  # it answers, and its data does not become right by waiting
+            await self.must_be_healthy(target)
             return
         until = time.monotonic() + seconds
         probes = 0
         while True:
             begun = time.monotonic()
             probe = next_probe(until - begun)
-            await gather(self.must_be_silent(pins, seconds=probe), self.must_be_healthy(pins))
+            await gather(self.must_be_silent(target, seconds=probe), self.must_be_healthy(target))
             probes += 1
-            report_progress(f"member {pins.member_name} does not answer: probe {probes}")
+            report_progress(f"member {target.member_name} does not answer: probe {probes}")
             took, left = time.monotonic() - begun, until - time.monotonic()
             if left <= 0:
                 return
             await asyncio.sleep(pause_before_next_probe(probes, took, left))
 
-    async def must_not_have_recovered(self, pins: Pins, *, seconds: float) -> None:
+    async def must_not_have_recovered(self, target: ReplacementTarget, *, seconds: float) -> None:
         """Probe once before the eviction, unless the member is replaced for its data and not for its silence."""
-        if not pins.is_proved_wrong:
-            await self.must_be_silent(pins, seconds=seconds)
+        if not target.is_proved_wrong:
+            await self.must_be_silent(target, seconds=seconds)
 
-    async def must_be_silent(self, pins: Pins, *, seconds: float) -> None:
+    async def must_be_silent(self, target: ReplacementTarget, *, seconds: float) -> None:
         """Probe the pinned member once from every survivor; `Recovered` where it answers one."""
         answered = await gather(
-            *(self.answers(pins, survivor, seconds=seconds) for survivor in pins.survivors)
+            *(self.answers(target, survivor, seconds=seconds) for survivor in target.survivors)
         )
         if any(answered):
-            raise Recovered(f"member {pins.member_name} ({pins.member_id}) answers again")
+            raise Recovered(f"member {target.member_name} ({target.member_id}) answers again")
 
-    async def must_be_healthy(self, pins: Pins) -> None:
+    async def must_be_healthy(self, target: ReplacementTarget) -> None:
         """Every survivor is the member of the plan, has a leader and answers; `NotYet` where it may soon."""
-        pods = pods_of_survivors(pins)
+        pods = pods_of_survivors(target)
         health = await read_statuses(
-            await self.having_asked_through(pins, pods[0], ENDPOINT_STATUS), pins, pods
+            await self.having_asked_through(target, pods[0], ENDPOINT_STATUS), target, pods
         )
-        if others := unplanned_members(health, pins):
+        if others := unplanned_members(health, target):
             raise PreconditionFailed("; ".join(others))
         for pod, answer in health.silent.items():
             if answer.error is not None and not isinstance(answer.error, CommandFailed):
@@ -146,9 +146,9 @@ class Survivors(EtcdClient):
                 raise NotYet(f"survivor {pod} has no leader right now")
 
 
-def pods_of_survivors(pins: Pins) -> list[str]:
+def pods_of_survivors(target: ReplacementTarget) -> list[str]:
     """The pods in which the survivors are asked."""
-    return [survivor.pod for survivor in pins.survivors]
+    return [survivor.pod for survivor in target.survivors]
 
 
 def container_runs(pod: Object, container: str) -> bool:

@@ -6,8 +6,8 @@ from enum import StrEnum
 from pydantic import Field
 
 from replace_etcd.models import Input, Message
-from replace_etcd.models.orders import Done
 from replace_etcd.models.request import Namespace
+from replace_etcd.models.steps import StepResult
 
 WORKFLOW_TYPE = "DiscoverEtcd"
 ID_PREFIX = "discover-etcd."
@@ -15,7 +15,7 @@ POD = "{pod}"
 """Stands for the pod's name in URLs and paths, which are those of every member."""
 
 
-class WayBack(StrEnum):
+class JoinMethod(StrEnum):
     """Who adds the new member after the failed one was removed."""
 
     ADDED = "added"
@@ -61,7 +61,7 @@ class HostedEtcd(Message):
     """The product that deploys it; empty if unknown."""
     evidence: list[str] = []
     """What it is recognised by."""
-    way_back: WayBack = WayBack.ADDED
+    join_method: JoinMethod = Field(default=JoinMethod.ADDED, alias="way_back")
     own_way: str = ""
     """How its members are replaced if not by replace-etcd; empty if that does it."""
     is_reconciled: bool = False
@@ -72,7 +72,7 @@ class HostedEtcd(Message):
     @property
     def joins_by_itself(self) -> bool:
         """Whether replace-etcd replaces its members, but for adding the new one, which the image does."""
-        return self.way_back is WayBack.IMAGE
+        return self.join_method is JoinMethod.IMAGE
 
 
 class DiscoveryRequest(Input):
@@ -81,7 +81,7 @@ class DiscoveryRequest(Input):
     user_cluster: Namespace | None = Field(default=None, description="look in this namespace only")
 
 
-class Discovered(Done):
+class DiscoveryResult(StepResult):
     """The result of the step."""
 
     etcds: list[HostedEtcd] = []

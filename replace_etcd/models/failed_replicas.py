@@ -10,9 +10,8 @@ from typing import Annotated
 from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Input, Message
-from replace_etcd.models.notice import Asks
-from replace_etcd.models.orders import LONG_AGO, Done
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.notice import WaitReason
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.request import (
     Approval,
     DrainMode,
@@ -25,6 +24,7 @@ from replace_etcd.models.request import (
     SignedReason,
 )
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
+from replace_etcd.models.steps import LONG_AGO, StepResult
 
 WORKFLOW_TYPE = "ReplaceFailedReplicas"
 ID_PREFIX = "replace-failed-etcd."
@@ -173,13 +173,13 @@ class FailedReplicasResult(ReplacementResult):
     counts: dict[str, int] = {}
 
 
-class RunningQuestion(Message):
+class RunningQuery(Message):
     """Of which user clusters a replacement may be running."""
 
     user_clusters: list[str]
 
 
-class RunningReplacements(Done):
+class RunningReplacements(StepResult):
     """Those of which one is running, with its run id, and the pod whose member it replaces, if that is known."""
 
     run_ids: dict[str, str] = {}
@@ -188,7 +188,7 @@ class RunningReplacements(Done):
     """The worker's, because a workflow cannot read settings; its replacements get their ids by it."""
 
 
-class ReplacementEnded(Done):
+class ReplacementEnded(StepResult):
     """How a replacement ended."""
 
     outcome: Outcome
@@ -209,21 +209,23 @@ class ApprovedPlan(Message):
     lost_lease: str | None = None
 
 
-class ReplicaTold(Message):
+class ReplicaEvent(Message):
     """What a replacement tells `ReplaceFailedReplicas`, which tells people about all of them together."""
 
     run_id: str
-    event: Asks | Outcome
+    event: WaitReason | Outcome
     reason: str = ""
 
 
-def digest(pins: Pins) -> str:
+def digest(target: ReplacementTarget) -> str:
     """A short text that differs if the pins do, apart from whether the node is Ready: it may come back meanwhile.
 
-    `in_its_turn` is left out, so that workers of an earlier release, which do not know it, find the same.
+    `follows_earlier_removal` is left out, so that workers of an earlier release, which do not know it, find the same.
     """
-    lasting = pins.model_copy(update={"node_ready": True, "node_lease": ""})
-    return hashlib.sha256(lasting.model_dump_json(exclude={"in_its_turn"}).encode()).hexdigest()[:24]
+    lasting = target.model_copy(update={"node_ready": True, "node_lease": ""})
+    return hashlib.sha256(lasting.model_dump_json(exclude={"follows_earlier_removal"}).encode()).hexdigest()[
+        :24
+    ]
 
 
 def counts(replicas: Iterable[FailedReplica]) -> dict[str, int]:
@@ -247,10 +249,10 @@ def first_reason(replicas: Iterable[FailedReplica], outcome: Outcome) -> str:
 def worst_outcome(replicas: Iterable[FailedReplica]) -> Outcome:
     """The outcome of the whole; `refused` if nothing was begun."""
     outcomes = {Outcome.REPLACED if each.stage is Stage.RECOVERED else each.outcome for each in replicas}
-    order = (
+    input = (
         (Outcome.LEFT_INCOMPLETE, {Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED}),
         (Outcome.ROLLED_BACK, {Outcome.ROLLED_BACK, Outcome.CANCELLED}),
         (Outcome.REFUSED, {Outcome.REFUSED, Outcome.DECLINED}),
         (Outcome.REPLACED, {Outcome.REPLACED}),
     )
-    return next((worst for worst, those in order if outcomes & those), Outcome.REFUSED)
+    return next((worst for worst, those in input if outcomes & those), Outcome.REFUSED)

@@ -10,7 +10,7 @@ from replace_etcd.models.result import Outcome, one_line
 GOOD_ENDS = (Outcome.REPLACED, Outcome.DECLINED, Outcome.CANCELLED, Outcome.PLANNED)
 
 
-class Asks(StrEnum):
+class WaitReason(StrEnum):
     """What a replacement may ask people for."""
 
     WAITING_FOR_APPROVAL = "waiting_for_approval"
@@ -24,7 +24,7 @@ class Notice(Message):
     """
 
     key: str
-    event: Asks | Outcome
+    event: WaitReason | Outcome
     at: datetime
     workflow_id: str
     run_id: str

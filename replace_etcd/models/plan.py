@@ -124,7 +124,7 @@ class Backup(Message):
     manifest: dict[str, Any] | None = None
 
 
-class Pins(Message):
+class ReplacementTarget(Message):
     """Every identity that the replacement may touch.
 
     With `joins_by_itself` the image adds the new member, and `flag` is a text that no edit changes.
@@ -148,7 +148,7 @@ class Pins(Message):
     The rest describes what an unfinished replacement or runbook has left: a cordon without a holder
     (`cordon_is_ours`), a utility Pod (`stray_utility_uid`), a member that `is_removed`, and its successor that was
     added and has never started (`added_member_id`). A member that failed after another one was removed is removed
-    `in_its_turn`: there is no way back to before the first removal.
+    `follows_earlier_removal`: there is no way back to before the first removal.
     With `keeps_old_data` the cause of the failure is unknown, so the old data stays on the volume until the new member
     has a vote. With `is_proved_wrong` the member answers, and is replaced because the majority has other data.
     """
@@ -207,7 +207,7 @@ class Pins(Message):
     stray_utility_uid: str | None = None
     is_removed: bool = False
     added_member_id: IfSet[str] = ""
-    in_its_turn: IfSet[bool] = False
+    follows_earlier_removal: IfSet[bool] = Field(default=False, alias="in_its_turn")
     keeps_old_data: IfSet[bool] = False
     is_proved_wrong: IfSet[bool] = False
     pdb: str
@@ -270,9 +270,9 @@ class Plan(Message):
     checks: list[Check]
     actions: list[str]
     drained: list[DrainedPod] = []
-    pins: Pins | None = None
+    target: ReplacementTarget | None = Field(default=None, alias="pins")
     for_steps: IfSet[dict[str, Any]] = {}
-    """Fields of the pins that only describe our Pods, or are measured. An approval binds `pins`, and not these."""
+    """Fields of the pins that only describe our Pods, or are measured. An approval binds `target`, and not these."""
     members: list[Member] = []
     resume: Resume | None = None
     silent_seconds: float = 0.0
@@ -284,9 +284,9 @@ class Plan(Message):
         """The checks that refuse."""
         return [check for check in self.checks if check.verdict is Verdict.REFUSE]
 
-    def pins_for_steps(self, pins: Pins) -> Pins:
+    def target_for_steps(self, target: ReplacementTarget) -> ReplacementTarget:
         """Return the pins that the orders carry."""
-        return pins.model_copy(update=self.for_steps)
+        return target.model_copy(update=self.for_steps)
 
     def with_checks(self, checks: list[Check]) -> Self:
         """Return the plan with checks that a later step has made, in place of those with the same names."""

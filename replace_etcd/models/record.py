@@ -6,9 +6,11 @@ It is the lock, the fence, and what a person reads when Temporal is gone.
 from datetime import datetime
 from typing import Self
 
+from pydantic import Field
+
 from replace_etcd.models import Successor
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, Pins
+from replace_etcd.models.plan import Backup, ReplacementTarget
 from replace_etcd.models.result import Outcome
 
 RECORD = "record.json"
@@ -27,7 +29,7 @@ def may_be_same_temporal(one: str, other: str) -> bool:
 class Record(Successor):
     """Who replaces which member, how far it is, and until when its newest attempt may send changes.
 
-    `furthest` is the furthest phase, which a hold or a compensation does not lower. `pins` and `backup` are what a
+    `furthest` is the furthest phase, which a hold or a compensation does not lower. `target` and `backup` are what a
     later run, the janitor or a person needs to restore everything. If the janitor has the record, `interrupted_...` is
     the run whose changes it restores, which people and the audit know.
     """
@@ -48,7 +50,7 @@ class Record(Successor):
     replica: str
     node: str
     member_id: str
-    pins: Pins | None = None
+    target: ReplacementTarget | None = Field(default=None, alias="pins")
     backup: Backup | None = None
     new_member_id: str | None = None
     interrupted_workflow_id: str = ""

@@ -8,9 +8,9 @@ from pydantic import Field
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.orders import Done
 from replace_etcd.models.plan import IfSet
 from replace_etcd.models.request import Namespace, NodeName
+from replace_etcd.models.steps import StepResult
 
 WORKFLOW_TYPE = "SurveyEtcd"
 ID_PREFIX = "survey-etcd."
@@ -105,7 +105,7 @@ class SurveyRequest(Input):
     failed: bool = Field(default=False, description="only those with a member that is not healthy")
 
 
-class Surveyed(Done):
+class SurveyResult(StepResult):
     """The result of the step."""
 
     etcds: list[SurveyedEtcd] = []

@@ -7,7 +7,7 @@ from temporalio.client import Client
 from replace_etcd.etcd.quorum import tolerance
 from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Health, Survey, SurveyedEtcd, SurveyRequest
 from replace_etcd.monitoring.gauges import Gauge, Reading
-from replace_etcd.temporal.questions import ask_worker
+from replace_etcd.temporal.worker_queries import ask_worker
 
 HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN = STATES = (
     "healthy",

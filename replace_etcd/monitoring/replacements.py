@@ -15,7 +15,7 @@ from replace_etcd.models.result import Outcome, Progress, Step
 from replace_etcd.monitoring.figures import DAY, Run, figures
 from replace_etcd.monitoring.gauges import Reading
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.answers import REPLACEMENT_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 from replace_etcd.temporal.search_attributes import OUTCOME, PHASE
 
 MOST_ENDED = 1000

@@ -8,25 +8,21 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.majority import largest_following
 from replace_etcd.diagnosis.remedies import SENTENCES
 from replace_etcd.errors import CommandFailed
-from replace_etcd.etcd.answers import Answer
+from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, having_asked_and_hashed
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS, Survivors, container_runs
-from replace_etcd.gather import gather
-from replace_etcd.kubernetes.etcdctl_access import accesses
+from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.etcd_diagnosis import Cause
-from replace_etcd.preflight.access import enough_answer, refuse_without_leader
-from replace_etcd.preflight.cause import check_cause, refuse_if_no_member_is_the_cause
-from replace_etcd.preflight.certificates import check_certificates
-from replace_etcd.preflight.examination import Examination, Patience, examine
-from replace_etcd.preflight.failed_member import find_failed_member, listing
-from replace_etcd.preflight.joining import check_member_names
-from replace_etcd.preflight.membership import check_initial_cluster
-from replace_etcd.preflight.missing_pods import refuse_missing_pods, wait_for_missing_pods
-from replace_etcd.preflight.new_volume import is_volume_lost
-from replace_etcd.preflight.recent_starts import check_starts
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.survivors import (
+from replace_etcd.preflight.credentials.certificates import check_certificates
+from replace_etcd.preflight.credentials.etcd_access import enough_answer, refuse_without_leader
+from replace_etcd.preflight.members.cause import check_cause, refuse_if_no_member_is_the_cause
+from replace_etcd.preflight.members.examination import Examination, Patience, examine
+from replace_etcd.preflight.members.failed_member import find_failed_member, listing
+from replace_etcd.preflight.members.joining import check_member_names
+from replace_etcd.preflight.members.membership import check_initial_cluster
+from replace_etcd.preflight.members.recent_starts import check_starts
+from replace_etcd.preflight.members.survivors import (
     check_alarms,
     check_hashes,
     check_snapshot,
@@ -34,6 +30,10 @@ from replace_etcd.preflight.survivors import (
     check_versions,
     may_administer,
 )
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.stateful_set.missing_pods import refuse_missing_pods, wait_for_missing_pods
+from replace_etcd.preflight.storage.new_volume import is_volume_lost
+from replace_etcd.runtime.gather import gather
 
 ANSWER_SECONDS = 5
 SLOW_ANSWER_SECONDS = 10.0
@@ -126,7 +126,9 @@ def _without_wrong_members(state: PreflightState, health: ClusterHealth) -> Clus
     different = {member.pod for member in failed if member.cause is Cause.DIFFERENT_DATA}
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
     wrong = {
-        pod: Answer(value=status) for pod, status in health.statuses.items() if pod not in state.statuses
+        pod: CommandOutcome(value=status)
+        for pod, status in health.statuses.items()
+        if pod not in state.statuses
     }
     return ClusterHealth(state.statuses, health.silent | wrong)
 
@@ -153,16 +155,16 @@ async def _ask_from_a_survivor(state: PreflightState) -> None:
             status = await survivors.status(state, state.survivors[0].pod, endpoint=url, seconds=seconds)
         except CommandFailed as error:
             if state.cause is Cause.NOT_ASKED:
-                _diagnose_again(state, Answer(error=error))
+                _diagnose_again(state, CommandOutcome(error=error))
             continue
         if status.member_id == state.failed_member.id:
-            _diagnose_again(state, Answer(value=status))
+            _diagnose_again(state, CommandOutcome(value=status))
             state.findings.refuse(SILENT, f"{url} answers", "it has recovered: nothing to replace")
             return
     state.findings.ok(SILENT, "its endpoint does not answer")
 
 
-def _diagnose_again(state: PreflightState, answer: Answer[MemberStatus]) -> None:
+def _diagnose_again(state: PreflightState, answer: CommandOutcome[MemberStatus]) -> None:
     if state.evidence is not None:
         members = [
             replace(each, answer=answer) if each.name == state.replica else each

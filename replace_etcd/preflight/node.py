@@ -1,25 +1,25 @@
 """Preflight, third part: the failed pod's volume and node, its eviction, the drain, and its successor."""
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
-from replace_etcd.kubernetes.cordon import cordon_holders
-from replace_etcd.kubernetes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
-from replace_etcd.kubernetes.nodes import deleted_node, node_is_ready, node_of_volume
-from replace_etcd.kubernetes.pod_template import NotFound, uses_claim
-from replace_etcd.kubernetes.scheduling import volume_fits
-from replace_etcd.kubernetes.trial_pod import is_trial
-from replace_etcd.kubernetes.utility_pod import RUN_LABEL
+from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready, node_of_volume
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.pods.trial_pod import is_trial
+from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
+from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.claims import check_claims, way_to_new_claim
-from replace_etcd.preflight.drain import check_drain, check_eviction, check_neighbours
-from replace_etcd.preflight.image_scripts import check_image_scripts
-from replace_etcd.preflight.joining import check_joining
-from replace_etcd.preflight.new_pod import check_new_pod
+from replace_etcd.preflight.members.joining import check_joining
+from replace_etcd.preflight.members.resume import is_half_done
 from replace_etcd.preflight.objects import find_certificates
-from replace_etcd.preflight.placement import check_readiness, look_elsewhere
-from replace_etcd.preflight.resume import is_half_done
+from replace_etcd.preflight.pods.drain import check_drain, check_eviction, check_neighbours
+from replace_etcd.preflight.pods.new_pod import check_new_pod
+from replace_etcd.preflight.pods.placement import check_readiness, look_elsewhere
 from replace_etcd.preflight.state import PreflightState, run_check
+from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
+from replace_etcd.preflight.storage.claims import check_claims, way_to_new_claim
 
 
 async def check_node(state: PreflightState) -> None:

@@ -5,11 +5,13 @@ from itertools import count
 from replace_etcd.cluster import CLAIM, CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.certificate_volumes import certificate_volumes, secrets_of
-from replace_etcd.kubernetes.config_maps import read_config_maps
-from replace_etcd.kubernetes.etcdctl_access import password_file
-from replace_etcd.kubernetes.flag_copy import copy_of
-from replace_etcd.kubernetes.flag_in_config_map import (
+from replace_etcd.kubernetes.edits.flag_copy import copy_of
+from replace_etcd.kubernetes.edits.stateful_set import owned_pods, stateful_set_name
+from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
+from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     WrongConfigMap,
     copied_from,
     copy_name,
@@ -17,31 +19,29 @@ from replace_etcd.kubernetes.flag_in_config_map import (
     is_in_config_map,
     needs_copy,
 )
-from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.hosted_etcd import container_name, is_of_runbook, too_few
-from replace_etcd.kubernetes.pod_template import (
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, too_few
+from replace_etcd.kubernetes.shapes.pod_template import (
     VARIABLE,
     FlagNotSet,
     NotFound,
     container_index,
     nothing_to_edit,
 )
-from replace_etcd.kubernetes.stateful_set import owned_pods, stateful_set_name
-from replace_etcd.kubernetes.user_cluster import unclear_conditions, work_under_way
-from replace_etcd.kubernetes.variables import in_template
+from replace_etcd.kubernetes.shapes.user_cluster import unclear_conditions, work_under_way
+from replace_etcd.kubernetes.shapes.variables import in_template
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.access import NO_QUORUM
-from replace_etcd.preflight.budget import check_budget
-from replace_etcd.preflight.client_pod import check_client_secret
-from replace_etcd.preflight.etcd_start import check_etcd_start
-from replace_etcd.preflight.managers import check_managers
-from replace_etcd.preflight.resume import check_record
-from replace_etcd.preflight.rights import GRANT
+from replace_etcd.preflight.credentials.etcd_access import NO_QUORUM
+from replace_etcd.preflight.credentials.rights import GRANT
+from replace_etcd.preflight.credentials.root_identity import check_client_secret
+from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.state import PreflightState, run_check
-from replace_etcd.preflight.versions import check_versions
-from replace_etcd.preflight.which_etcd import find_stateful_set
-from replace_etcd.preflight.who_replaces import refuse_if_others_replace
+from replace_etcd.preflight.stateful_set.budget import check_budget
+from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.preflight.stateful_set.etcd_start import check_etcd_start
+from replace_etcd.preflight.stateful_set.field_managers import check_managers
+from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
+from replace_etcd.preflight.stateful_set.versions import check_versions
 
 
 async def check_admin_cluster(state: PreflightState) -> None:
@@ -109,8 +109,8 @@ async def _claims_without_pod(state: PreflightState) -> list[str]:
 
 async def _find_stateful_set(state: PreflightState) -> Object | None:
     """Find the StatefulSet; an unfinished replacement of another one comes first, because the record is one."""
-    request, pins = state.request, state.record.pins if state.record else None
-    begun = stateful_set_name(pins) if pins else None
+    request, target = state.request, state.record.target if state.record else None
+    begun = stateful_set_name(target) if target else None
     named = request.stateful_set or (None if request.failed_replica else begun)
     found = await find_stateful_set(state.tools, state.namespace, named=named, replica=request.failed_replica)
     name, there = "StatefulSet", found.stateful_set
@@ -220,10 +220,15 @@ async def _read_config_maps(state: PreflightState, template: Object) -> None:
         state.container,
         first_pod=f"{state.stateful_set_name}-0",
     )
-    pins = state.record.pins if state.record else None
-    if pins and needs_copy(pins) and pins.flag.existing in found.unread and pins.flag.original in found.found:
-        del found.unread[pins.flag.existing]
-        found.found[pins.flag.existing] = copy_of(found.found[pins.flag.original], pins)
+    target = state.record.target if state.record else None
+    if (
+        target
+        and needs_copy(target)
+        and target.flag.existing in found.unread
+        and target.flag.original in found.found
+    ):
+        del found.unread[target.flag.existing]
+        found.found[target.flag.existing] = copy_of(found.found[target.flag.original], target)
 
 
 async def find_certificates(state: PreflightState) -> None:

@@ -4,23 +4,23 @@ import time
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from replace_etcd.kubernetes.flag_in_config_map import needs_copy
-from replace_etcd.kubernetes.pod_template import template_digest
-from replace_etcd.kubernetes.scheduling import HOSTNAME
-from replace_etcd.kubernetes.stateful_set import ON_DELETE
-from replace_etcd.kubernetes.wipe import old_data_on_volume
-from replace_etcd.models.plan import Check, Pins, Plan, Verdict
+from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
+from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
+from replace_etcd.models.plan import Check, Plan, ReplacementTarget, Verdict
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
-from replace_etcd.preflight.certificates import needed_for
+from replace_etcd.preflight.credentials.certificates import needed_for
 from replace_etcd.preflight.etcd import check_etcd, check_survivors
+from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.objects import check_objects
-from replace_etcd.preflight.resume import original_flag
+from replace_etcd.preflight.pods.utility_image import utility_image_fields
 from replace_etcd.preflight.state import (
     PreflightCheck,
     PreflightState,
     run_check,
 )
-from replace_etcd.preflight.utility_image import utility_image_pins
 from replace_etcd.step import report_progress
 
 TRIES = 8  # with their pauses about 45 s, in which an API server restarts
@@ -36,17 +36,17 @@ async def run_checks(state: PreflightState, *parts: PreflightCheck) -> None:
             return
 
 
-def pins_of(state: PreflightState) -> Pins:
+def target_of(state: PreflightState) -> ReplacementTarget:
     """Return every identity that the replacement may touch, as the checks have found it."""
     request = state.request
     member, node = state.failed_member, state.node
     version = state.statuses[state.survivors[0].pod].version
-    earlier = state.record.pins if state.record and state.record.pins else None
+    earlier = state.record.target if state.record and state.record.target else None
     strategy = state.stateful_set["spec"]["updateStrategy"]
     removed_id = earlier.member_id if earlier and state.is_removed else member.id
     if state.resume and state.resume.new_member_id == removed_id:
         removed_id = ""  # a member is not the new one and the removed one at once
-    return Pins(
+    return ReplacementTarget(
         user_cluster=request.user_cluster,
         replica=state.replica,
         ordinal=int(state.replica.rpartition("-")[2]),
@@ -85,7 +85,7 @@ def pins_of(state: PreflightState) -> Pins:
         node_hostname=(node["metadata"].get("labels") or {}).get(HOSTNAME, ""),
         tolerations=state.pods[state.replica]["spec"].get("tolerations") or [],
         pull_secrets=state.pods[state.replica]["spec"].get("imagePullSecrets") or [],
-        **utility_image_pins(state),
+        **utility_image_fields(state),
         database_bytes=max(state.statuses[survivor.pod].db_size for survivor in state.survivors),
         node_ready=state.node_ready,
         volume_can_move=state.volume_can_move,
@@ -101,23 +101,23 @@ def pins_of(state: PreflightState) -> Pins:
         stray_utility_uid=state.stray_utility_uid,
         is_removed=state.is_removed,
         added_member_id=state.added_member_id,
-        in_its_turn=state.in_its_turn,
+        follows_earlier_removal=state.follows_earlier_removal,
         keeps_old_data=state.keeps_old_data,
         is_proved_wrong=state.is_proved_wrong,
     )
 
 
-def plan_of(state: PreflightState, pins: Pins | None) -> Plan:
+def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
     """Return the plan; without pins the replacement is refused."""
     silent_since = state.asked_in_vain_at
-    for_steps = _for_steps(pins) if pins else {}
-    unset = {name: Pins.model_fields[name].default for name in for_steps}
+    for_steps = _for_steps(target) if target else {}
+    unset = {name: ReplacementTarget.model_fields[name].default for name in for_steps}
     return Plan(
         diagnosis=state.diagnosis,
         checks=state.findings.checks,
-        actions=_actions(state.request, pins) if pins else [],
+        actions=_actions(state.request, target) if target else [],
         drained=state.drained,
-        pins=pins.model_copy(update=unset) if pins else None,
+        target=target.model_copy(update=unset) if target else None,
         for_steps=for_steps,
         members=state.members,
         resume=state.resume,
@@ -126,110 +126,112 @@ def plan_of(state: PreflightState, pins: Pins | None) -> Plan:
     )
 
 
-def _for_steps(pins: Pins) -> dict[str, Any]:
+def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
     """Return what is no change of the cluster if it differs after an approval, or after an upgrade of the worker."""
     names = {"pod_fields", "image_user", "resources", "database_bytes"}
     # With another image than the vendor's, 0.2.0 has pinned the security contexts, and its approvals include them.
-    return pins.model_dump(include=names if pins.utility_image else {*names, "security_contexts"})
+    return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})
 
 
-def _actions(request: ReplacementRequest, pins: Pins) -> list[str]:
+def _actions(request: ReplacementRequest, target: ReplacementTarget) -> list[str]:
     """Return what will be done to which object, in the order of the steps."""
-    if pins.volume_to_leave:
-        return _actions_with_new_volume(pins)
-    directories = " and ".join(path for path in (pins.data_path, pins.log_path) if path)
-    emptying = f"empty etcd's directory ({directories}) on {pins.claim}"
-    if pins.keeps_old_data:
-        emptying = f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(pins)}"
+    if target.volume_to_leave:
+        return _actions_with_new_volume(target)
+    directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
+    emptying = f"empty etcd's directory ({directories}) on {target.claim}"
+    if target.keeps_old_data:
+        emptying = f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
     actions = [
-        *([] if pins.is_reconciled else _editing(pins)),
-        f"cordon node {pins.node}",
-        f"create the utility Pod on {pins.node}, with the volume {pins.claim}",
-        *_evicting(request, pins),
-        f"drain the rest of {pins.node}" if pins.drain_mode == DrainMode.NODE else "",
-        f"remove member {pins.member_id} ({pins.member_name}); from here on nothing can be rolled back",
+        *([] if target.is_reconciled else _editing(target)),
+        f"cordon node {target.node}",
+        f"create the utility Pod on {target.node}, with the volume {target.claim}",
+        *_evicting(request, target),
+        f"drain the rest of {target.node}" if target.drain_mode == DrainMode.NODE else "",
+        f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back",
         f"{emptying}, then delete the utility Pod",
-        *_joining(pins),
-        *(["verify the result"] if pins.is_reconciled else _restoring(pins)),
-        _deleting_old_data(pins) if pins.keeps_old_data else "",
+        *_joining(target),
+        *(["verify the result"] if target.is_reconciled else _restoring(target)),
+        _deleting_old_data(target) if target.keeps_old_data else "",
     ]
     return [action for action in actions if action]
 
 
-def _deleting_old_data(pins: Pins) -> str:
-    deleting = f"delete {old_data_on_volume(pins)}, once the new member has a vote and is verified"
-    if pins.claim_is_exclusive:
+def _deleting_old_data(target: ReplacementTarget) -> str:
+    deleting = f"delete {old_data_on_volume(target)}, once the new member has a vote and is verified"
+    if target.claim_is_exclusive:
         return (
             f"{deleting}; the claim is ReadWriteOncePod, so the data stays there if etcd's image has no shell"
         )
     return deleting
 
 
-def _editing(pins: Pins) -> list[str]:
-    edited = "" if pins.joins_by_itself else f"{pins.flag.original} -> {pins.flag.existing}, "
-    widened = f"let Service {pins.service_to_widen} name pods that are not Ready, until the end"
+def _editing(target: ReplacementTarget) -> list[str]:
+    edited = "" if target.joins_by_itself else f"{target.flag.original} -> {target.flag.existing}, "
+    widened = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
     return [
-        f"back up PodDisruptionBudget {pins.user_cluster}/{pins.pdb}",
-        f"copy ConfigMap {pins.flag.original}, with the flag existing" if needs_copy(pins) else "",
-        f"patch StatefulSet {pins.user_cluster}: {edited}updateStrategy OnDelete",
-        widened if pins.service_to_widen else "",
+        f"back up PodDisruptionBudget {target.user_cluster}/{target.pdb}",
+        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
+        f"patch StatefulSet {target.user_cluster}: {edited}updateStrategy OnDelete",
+        widened if target.service_to_widen else "",
     ]
 
 
-def _evicting(request: ReplacementRequest, pins: Pins) -> list[str]:
-    if pins.is_reconciled:
+def _evicting(request: ReplacementRequest, target: ReplacementTarget) -> list[str]:
+    if target.is_reconciled:
         return [
-            f"check that {pins.replica} still fails, then delete its pod ({pins.pod_uid}) without an eviction:"
-            f" PodDisruptionBudget {pins.pdb} stays, and refuses every eviction while a member is down"
+            f"check that {target.replica} still fails, then delete its pod ({target.pod_uid}) without an eviction:"
+            f" PodDisruptionBudget {target.pdb} stays, and refuses every eviction while a member is down"
         ]
     kept = request.pod_disruption_budget is PdbMode.KEEP
     return [
-        "" if kept else f"check that {pins.replica} still fails, then delete PodDisruptionBudget {pins.pdb}",
-        f"evict pod {pins.replica} ({pins.pod_uid})",
+        ""
+        if kept
+        else f"check that {target.replica} still fails, then delete PodDisruptionBudget {target.pdb}",
+        f"evict pod {target.replica} ({target.pod_uid})",
         "create a PodDisruptionBudget with maxUnavailable: 0, until the new member is verified",
     ]
 
 
-def _restoring(pins: Pins) -> list[str]:
-    strategy = f"restore updateStrategy {pins.update_strategy.get('type', '')} unless that restarts a pod"
+def _restoring(target: ReplacementTarget) -> list[str]:
+    strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
     return [
         strategy
-        if pins.joins_by_itself
-        else f"restore {pins.flag.original}, restart {pins.replica}, {strategy}",
-        f"restore PodDisruptionBudget {pins.user_cluster}/{pins.pdb}, verify the result",
+        if target.joins_by_itself
+        else f"restore {target.flag.original}, restart {target.replica}, {strategy}",
+        f"restore PodDisruptionBudget {target.user_cluster}/{target.pdb}, verify the result",
     ]
 
 
-def _actions_with_new_volume(pins: Pins) -> list[str]:
+def _actions_with_new_volume(target: ReplacementTarget) -> list[str]:
     """The same where the volume is left on a dead node; once the pod is elsewhere, the plan is made again."""
-    namespace = pins.user_cluster
-    edited = "" if pins.joins_by_itself else f"{pins.flag.original} -> {pins.flag.existing}, "
+    namespace = target.user_cluster
+    edited = "" if target.joins_by_itself else f"{target.flag.original} -> {target.flag.existing}, "
     edits = [
-        f"back up PodDisruptionBudget {namespace}/{pins.pdb}, and admit no eviction until the end",
+        f"back up PodDisruptionBudget {namespace}/{target.pdb}, and admit no eviction until the end",
         f"patch StatefulSet {namespace}: {edited}updateStrategy OnDelete",
     ]
     return [
-        f"wait until somebody confirms that {pins.node} is off",
-        *([] if pins.is_reconciled else edits),
-        f"delete pod {pins.replica} by force, unless Kubernetes has done so since {pins.node} was deleted"
-        if pins.node_is_deleted
-        else f"cordon node {pins.node}, and delete pod {pins.replica} ({pins.pod_uid}) by force",
-        f"take a snapshot through a utility Pod on {pins.utility_node}",
-        f"remove member {pins.member_id} ({pins.member_name}); from here on nothing can be rolled back",
-        f"set the reclaim policy of PersistentVolume {pins.volume_to_leave} to Retain, and keep it",
-        f"delete claim {pins.claim} ({pins.claim_uid}): {pins.replica} starts on another node, with a new volume",
-        f"add {pins.replica} there as a new member, and restore everything else",
+        f"wait until somebody confirms that {target.node} is off",
+        *([] if target.is_reconciled else edits),
+        f"delete pod {target.replica} by force, unless Kubernetes has done so since {target.node} was deleted"
+        if target.node_is_deleted
+        else f"cordon node {target.node}, and delete pod {target.replica} ({target.pod_uid}) by force",
+        f"take a snapshot through a utility Pod on {target.utility_node}",
+        f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back",
+        f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it",
+        f"delete claim {target.claim} ({target.claim_uid}): {target.replica} starts on another node, with a new volume",
+        f"add {target.replica} there as a new member, and restore everything else",
     ]
 
 
-def _joining(pins: Pins) -> list[str]:
-    if pins.joins_by_itself:
+def _joining(target: ReplacementTarget) -> list[str]:
+    if target.joins_by_itself:
         return [
-            f"uncordon {pins.node}",
-            f"wait until the image of {pins.replica} has added it as a new member",
+            f"uncordon {target.node}",
+            f"wait until the image of {target.replica} has added it as a new member",
         ]
-    kind = "learner, promoted when in sync" if pins.join_as_learner else "voter"
-    return [f"add {pins.member_name} as a {kind}", f"uncordon {pins.node}"]
+    kind = "learner, promoted when in sync" if target.join_as_learner else "voter"
+    return [f"add {target.member_name} as a {kind}", f"uncordon {target.node}"]
 
 
 def summary(checks: list[Check]) -> str:

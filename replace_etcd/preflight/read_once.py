@@ -3,7 +3,7 @@
 from typing import Any, cast
 
 from replace_etcd.cluster import NODE, USER_CLUSTER, AdminCluster, Kind, Object
-from replace_etcd.node_list import NodeList
+from replace_etcd.runtime.node_list import NodeList
 
 
 def read_once(cluster: AdminCluster, nodes: NodeList) -> AdminCluster:

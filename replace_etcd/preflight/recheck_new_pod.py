@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 
 from replace_etcd.cluster import Object
 from replace_etcd.errors import NotYet, PreconditionFailed
-from replace_etcd.kubernetes.new_pod import lasting_finalizers, new_pod, try_admission
-from replace_etcd.kubernetes.node_fit import obstacles_on
-from replace_etcd.kubernetes.nodes import node_is_ready
-from replace_etcd.kubernetes.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.storage import claim_problem, volume_problem
-from replace_etcd.kubernetes.utility_pod import utility_pod_name
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.placement.node_fit import obstacles_on
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
+from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 
@@ -28,27 +28,31 @@ class NewPodObjects:
     pods: list[Object] = field(default_factory=list)
 
 
-async def recheck_new_pod(tools: Toolbox, pins: Pins, read: NewPodObjects, *, is_evicted: bool) -> None:
+async def recheck_new_pod(
+    tools: Toolbox, target: ReplacementTarget, read: NewPodObjects, *, is_evicted: bool
+) -> None:
     """Raise `PreconditionFailed` with all that would keep the old pod from ending or the new pod from starting.
 
     Nothing is checked for a member that is already removed, which can only gain by going on, nor on a node that is
     left, because the plan is made again on the next node.
     """
-    if pins.is_removed or pins.volume_to_leave:
+    if target.is_removed or target.volume_to_leave:
         return
     pods = {pod["metadata"]["name"]: pod for pod in read.pods}
-    pod = pods.pop(pins.replica, None)
-    utility = pods.pop(utility_pod_name(pins, tools.settings), None)
+    pod = pods.pop(target.replica, None)
+    utility = pods.pop(utility_pod_name(target, tools.settings), None)
     problems = [claim_problem(read.claim)]
     if not is_evicted:
-        survivors = [pods[survivor.pod] for survivor in pins.survivors]
+        survivors = [pods[survivor.pod] for survivor in target.survivors]
         if pod is not None and (finalizers := lasting_finalizers(pod, survivors)):
-            problems.append(f"pod {pins.replica} would not end: it has the finalizer {', '.join(finalizers)}")
+            problems.append(
+                f"pod {target.replica} would not end: it has the finalizer {', '.join(finalizers)}"
+            )
     else:
         if name := (read.claim.get("spec") or {}).get("volumeName"):
             problems.append(volume_problem(name, read.volume))
         if pod is None:
-            pod = new_pod(await read_stateful_set(tools, pins), pins.replica)
+            pod = new_pod(await read_stateful_set(tools, target), target.replica)
             if refused := (await try_admission(tools.cluster, pod, [utility] if utility else [])).refused:
                 problems.append(f"the new pod is not admitted: {refused}")
         if node_is_ready(read.node):

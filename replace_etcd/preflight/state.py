@@ -16,10 +16,10 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import MemberStatus, joins_as_learner
-from replace_etcd.kubernetes.config_maps import ConfigMaps, as_started
-from replace_etcd.kubernetes.etcdctl_access import credentials_of
-from replace_etcd.kubernetes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.pod_template import container_index
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
+from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import (
@@ -105,7 +105,7 @@ class PreflightState:
     replica: str = ""
     added_member_id: str = ""
     """A successor of the failed member that somebody has added, and that has never started."""
-    in_its_turn: bool = False
+    follows_earlier_removal: bool = False
     """Whether an earlier run has removed another member, and its replacement is not finished."""
     pods_without_member: list[str] = field(default_factory=list)
     """Other pods whose member somebody has removed: they are for later replacements."""
@@ -171,7 +171,7 @@ class PreflightState:
     @property
     def is_proved_wrong(self) -> bool:
         """Whether the failed member answers, and the majority has other data; an unfinished replacement remembers."""
-        earlier = self.record.pins if self.record else None
+        earlier = self.record.target if self.record else None
         if earlier is not None and earlier.replica == self.replica and earlier.is_proved_wrong:
             return self.is_removed or earlier.member_id == self.failed_member.id
         answers = self.evidence is not None and self.replica in self.evidence.statuses
@@ -180,7 +180,7 @@ class PreflightState:
     @property
     def keeps_old_data(self) -> bool:
         """Whether the old data stays until the new member has a vote; an unfinished replacement keeps its decision."""
-        earlier = self.record.pins if self.record else None
+        earlier = self.record.target if self.record else None
         decided = earlier is not None and earlier.replica == self.replica and earlier.keeps_old_data
         return decided or (self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
 

@@ -10,20 +10,26 @@ from dataclasses import replace
 from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.survivors import container_runs
-from replace_etcd.kubernetes import trial_pod
-from replace_etcd.kubernetes.data_directory import data_directory_in_container
-from replace_etcd.kubernetes.pod_template import NotFound
-from replace_etcd.kubernetes.utility_pod import CONTAINER, DATA, data_directory, log_directory, where_to_copy
-from replace_etcd.kubernetes.volume_contents import VolumeContents, contents_command, size_in_words
-from replace_etcd.kubernetes.wipe import TOOLS, old_data_on_volume
-from replace_etcd.models.plan import Pins
-from replace_etcd.preflight.admission import admit_pods
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CONTAINER,
+    DATA,
+    data_directory,
+    log_directory,
+    where_to_copy,
+)
+from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command, size_in_words
+from replace_etcd.kubernetes.pods.wipe import TOOLS, old_data_on_volume
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.preflight.node import check_node
-from replace_etcd.preflight.plan import pins_of, run_checks
+from replace_etcd.preflight.plan import run_checks, target_of
+from replace_etcd.preflight.pods.admission import admit_pods
+from replace_etcd.preflight.pods.utility_image import NAME as IMAGE
+from replace_etcd.preflight.pods.utility_image import look_for_image
 from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.utility_image import NAME as IMAGE
-from replace_etcd.preflight.utility_image import look_for_image
-from replace_etcd.preflight.volume import (
+from replace_etcd.preflight.storage.volume import (
     ANOTHER_IMAGE,
     EXEC_SECONDS,
     FILES,
@@ -43,21 +49,23 @@ async def delete_left_over_trial(state: PreflightState) -> None:
         await trial_pod.delete_left_over(state.tools.cluster, state.tools.settings, state.namespace)
 
 
-async def try_image_and_volume(state: PreflightState, pins: Pins) -> None:
+async def try_image_and_volume(state: PreflightState, target: ReplacementTarget) -> None:
     """Try as much as the request allows."""
     request = state.request
-    _check_place_of_old_data(state, pins)
-    tries_image = pins.utility_image and not (state.record or pins.is_removed)
-    has_node = pins.node_ready or pins.utility_node
+    _check_place_of_old_data(state, target)
+    tries_image = target.utility_image and not (state.record or target.is_removed)
+    has_node = target.node_ready or target.utility_node
     if has_node and not request.dry_run and (request.require_approval or tries_image):
-        await _try_in_pod(state, pins)
+        await _try_in_pod(state, target)
     else:
-        look_for_image(state, pins)
+        look_for_image(state, target)
     if request.dry_run and (contents := await _contents_in_failed_container(state)):
-        state.findings.checks.append(check_files(pins, contents))
-        if not pins.log_path:  # the container's paths are not those of the pins, so the log was not measured
-            state.findings.checks.append(check_room(pins, contents))
-    if not pins.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
+        state.findings.checks.append(check_files(target, contents))
+        if (
+            not target.log_path
+        ):  # the container's paths are not those of the pins, so the log was not measured
+            state.findings.checks.append(check_room(target, contents))
+    if not target.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
         who = "a start" if request.dry_run else "the utility Pod"
         evidence = f"not listed yet: {who} lists them before the member is removed, and the wipe deletes them"
         report = (
@@ -66,25 +74,25 @@ async def try_image_and_volume(state: PreflightState, pins: Pins) -> None:
         report(FILES, evidence)
 
 
-def _check_place_of_old_data(state: PreflightState, pins: Pins) -> None:
+def _check_place_of_old_data(state: PreflightState, target: ReplacementTarget) -> None:
     """The entrypoint of an image that adds its own member may take any file for a member's data."""
-    by_entrypoint = pins.joins_by_itself and not state.etcd_container.get("command")
-    if pins.keeps_old_data and by_entrypoint and pins.data_path == "." and not pins.is_removed:
+    by_entrypoint = target.joins_by_itself and not state.etcd_container.get("command")
+    if target.keeps_old_data and by_entrypoint and target.data_path == "." and not target.is_removed:
         evidence = (
-            f"the old data can only be kept inside the data directory ({old_data_on_volume(pins)}), and the image may"
+            f"the old data can only be kept inside the data directory ({old_data_on_volume(target)}), and the image may"
             " add no new member while that directory has files"
         )
         way_out = "repair the error in etcd's log, or move the data off the volume, then start again"
         state.findings.refuse("place for the old data", evidence, way_out)
 
 
-async def _try_in_pod(state: PreflightState, pins: Pins) -> None:
+async def _try_in_pod(state: PreflightState, target: ReplacementTarget) -> None:
     cluster, settings = state.tools.cluster, state.tools.settings
-    image = pins.utility_image or settings.utility_image
-    tried = f"{image} on {pins.utility_node or pins.node}"
+    image = target.utility_image or settings.utility_image
+    tried = f"{image} on {target.utility_node or target.node}"
     report_progress(f"trying the image and the wipe in pod {trial_pod.trial_pod_name(settings)}")
     try:
-        async with trial_pod.started(cluster, trial_pod.trial_pod(pins, settings)) as pod:
+        async with trial_pod.started(cluster, trial_pod.trial_pod(target, settings)) as pod:
             if failure := trial_pod.failure_of(pod):
                 is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
                 way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
@@ -93,8 +101,8 @@ async def _try_in_pod(state: PreflightState, pins: Pins) -> None:
                 state.findings.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE)
             else:
                 state.findings.ok(IMAGE, f"{tried} starts, and has the tools")
-                if trial_pod.can_mount_volume(pins):
-                    state.findings.checks += (await try_volume(cluster, pins, pod, trial_pod.RUN)).checks
+                if trial_pod.can_mount_volume(target):
+                    state.findings.checks += (await try_volume(cluster, target, pod, trial_pod.RUN)).checks
     except ReplacementError as error:
         again = "the utility Pod repeats it before the member is removed"
         state.findings.warn(
@@ -158,13 +166,13 @@ async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | No
         await run_checks(unreported, check_node)
     if not (unreported.claim and unreported.node and unreported.node_ready and unreported.survivors):
         return None
-    pins = await admit_pods(unreported, pins_of(unreported))
-    if not trial_pod.can_mount_volume(pins):
+    target = await admit_pods(unreported, target_of(unreported))
+    if not trial_pod.can_mount_volume(target):
         return await _contents_in_failed_container(state)
     cluster = state.tools.cluster
-    async with trial_pod.started(cluster, trial_pod.trial_pod(pins, state.tools.settings)) as pod:
+    async with trial_pod.started(cluster, trial_pod.trial_pod(target, state.tools.settings)) as pod:
         trial_pod.must_run(pod)
-        command = contents_command(DATA, data_directory(pins), log_directory(pins))
+        command = contents_command(DATA, data_directory(target), log_directory(target))
         name = pod["metadata"]["name"]
         answer = await cluster.execute(state.namespace, name, CONTAINER, command, seconds=EXEC_SECONDS)
     return read_contents(answer, DATA)

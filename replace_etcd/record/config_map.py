@@ -4,17 +4,17 @@ from datetime import UTC, datetime
 from typing import Any
 
 from replace_etcd.cluster import Object
-from replace_etcd.models.orders import Order
 from replace_etcd.models.phase import further
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
+from replace_etcd.models.steps import StepInput
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.toolbox import Toolbox
 
 
-def new_record(tools: Toolbox, order: Order) -> Object:
+def new_record(tools: Toolbox, input: StepInput) -> Object:
     """Return the ConfigMap of a record that begins with this order."""
-    now, fence, pins = datetime.now(UTC), order.fence, order.pins
+    now, fence, target = datetime.now(UTC), input.fence, input.target
     record = Record(
         temporal_cluster_id=tools.temporal.cluster_id,
         temporal_namespace=tools.temporal.namespace,
@@ -28,19 +28,19 @@ def new_record(tools: Toolbox, order: Order) -> Object:
         started_at=now,
         updated_at=now,
         previous_run_ids=fence.previous_run_ids,
-        **pinned_fields(pins),
+        **pinned_fields(target),
     )
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"name": tools.settings.record, "namespace": pins.user_cluster},
+        "metadata": {"name": tools.settings.record, "namespace": target.user_cluster},
         "data": record_data(tools, record),
     }
 
 
-def pinned_fields(pins: Pins) -> dict[str, Any]:
+def pinned_fields(target: ReplacementTarget) -> dict[str, Any]:
     """Return what the record takes from the newest plan, since the pod may have moved to another node."""
-    return {"replica": pins.replica, "node": pins.node, "member_id": pins.member_id, "pins": pins}
+    return {"replica": target.replica, "node": target.node, "member_id": target.member_id, "target": target}
 
 
 def record_data(tools: Toolbox, record: Record) -> dict[str, str]:

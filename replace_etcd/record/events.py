@@ -11,9 +11,9 @@ from uuid import uuid4
 from temporalio import activity
 
 from replace_etcd.cluster import EVENT, Object
-from replace_etcd.kubernetes.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.toolbox import Toolbox
@@ -53,7 +53,7 @@ def is_news(before: Record, now: Record) -> bool:
 
 def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> None:
     """Send an Event that the record has entered its phase, or that the replacement has ended; return at once."""
-    if record.pins is None:
+    if record.target is None:
         return
     stage = ended or record.phase
     text = (
@@ -68,7 +68,7 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
     message = f"replacement of {record.replica} {text}{because} ({record.workflow_id}, run {record.run_id})"
     kind = "Warning" if stage in WARNINGS else "Normal"
     reason = "Replacement" + "".join(word.capitalize() for word in stage.value.split("_"))
-    event = _event(record.pins, kind, reason, message[:LONGEST_MESSAGE])
+    event = _event(record.target, kind, reason, message[:LONGEST_MESSAGE])
     task = asyncio.create_task(_send(tools, event))
     _sending.add(task)
     task.add_done_callback(_sending.discard)
@@ -82,22 +82,22 @@ async def _send(tools: Toolbox, event: Object) -> None:
         activity.logger.debug(f"no Event was written: {error}")
 
 
-def _event(pins: Pins, kind: str, reason: str, message: str) -> Object:
+def _event(target: ReplacementTarget, kind: str, reason: str, message: str) -> Object:
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    name = stateful_set_name(pins)
+    name = stateful_set_name(target)
     return {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,
         "metadata": {
             "name": f"{name}.{uuid4().hex[:16]}",
-            "namespace": pins.user_cluster,
+            "namespace": target.user_cluster,
         },
         "involvedObject": {
             "apiVersion": "apps/v1",
             "kind": "StatefulSet",
             "name": name,
-            "namespace": pins.user_cluster,
-            "uid": pins.stateful_set_uid,
+            "namespace": target.user_cluster,
+            "uid": target.stateful_set_uid,
         },
         "type": kind,
         "reason": reason,

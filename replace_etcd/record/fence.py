@@ -29,9 +29,9 @@ from replace_etcd.errors import (
     RemovalForgotten,
     Unreachable,
 )
-from replace_etcd.models.orders import Order
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase, further
 from replace_etcd.models.record import Record
+from replace_etcd.models.steps import StepInput
 from replace_etcd.record.config_map import new_record, pinned_fields, record_data
 from replace_etcd.record.events import is_news, send_event
 from replace_etcd.record.ownership import (
@@ -51,10 +51,10 @@ GONE = "somebody deleted the record (ConfigMap {namespace}/{name})"
 class Attempt:
     """The right of one attempt to change things."""
 
-    def __init__(self, tools: Toolbox, order: Order, *, changes: bool = True) -> None:
+    def __init__(self, tools: Toolbox, input: StepInput, *, changes: bool = True) -> None:
         """Without `changes` it has no lease: nothing that it does late can harm, so the next attempt need not wait."""
         self._tools = tools
-        self._order = order
+        self._input = input
         self._lease = LEASE if changes else timedelta()
         self.token = uuid.uuid4().hex
         self._until = datetime.now(UTC)
@@ -103,7 +103,7 @@ class Attempt:
     @property
     def furthest(self) -> Phase:
         """How far the replacement has come; the order of an undisturbed run tells as much as the record."""
-        fence = self._order.fence
+        fence = self._input.fence
         return further(fence.furthest, fence.phase) if self.is_deferred else self.record.furthest
 
     def settled(self) -> None:
@@ -117,7 +117,7 @@ class Attempt:
 
     async def begin_or_defer(self) -> Record | None:
         """As `begin` if an earlier attempt may be alive; else None, and the first change takes the record."""
-        self.is_deferred = self._order.fence.is_undisturbed and activity.info().attempt == 1
+        self.is_deferred = self._input.fence.is_undisturbed and activity.info().attempt == 1
         return None if self.is_deferred else await self.begin()
 
     async def take_if_deferred(self) -> None:
@@ -133,7 +133,7 @@ class Attempt:
 
         None if the namespace is gone and the record with it: nobody can hold it, or change anything there.
         """
-        must_know_earlier_changes(self._order)
+        must_know_earlier_changes(self._input)
         while True:
             try:
                 config_map, record = await self.wait_for_turn()
@@ -152,7 +152,7 @@ class Attempt:
         """Return the record, once no earlier attempt can change anything; `LockLost` if this one is late."""
         config_map, record = self._as_left() or await self._read_or_create()
         await self._must_not_be_late(record)
-        has_ended = self._order.fence.has_seen_the_end_of(record.run_id, record.generation)
+        has_ended = self._input.fence.has_seen_the_end_of(record.run_id, record.generation)
         if not has_ended and record.attempt != self.token:  # its own, if only the answer was lost
             await wait_for_lease_end(record)
         return config_map, record
@@ -162,8 +162,8 @@ class Attempt:
 
         Whoever has written it since has changed its version: then it is not taken, but read.
         """
-        fence = self._order.fence
-        left = self._tools.records.pop(self._order.pins.user_cluster, None)
+        fence = self._input.fence
+        left = self._tools.records.pop(self._input.target.user_cluster, None)
         if left is None or left[1].run_id != fence.run_id or left[1].generation >= fence.generation:
             return None
         return left
@@ -178,7 +178,7 @@ class Attempt:
             return
         with suppress(ClusterError, Unreachable, LockLost, PreconditionFailed):
             await self._update({"attempt": ""}, until=datetime.now(UTC))
-            self._tools.records[self._order.pins.user_cluster] = self._written
+            self._tools.records[self._input.target.user_cluster] = self._written
 
     async def end_with_result(self) -> None:
         """Leave the record to the next order, which tells that this one has ended; the rest of this attempt loses it.
@@ -186,10 +186,10 @@ class Attempt:
         For a workflow of an earlier release, which does not tell, it is released.
         """
         self.is_deferred = False
-        if self._order.fence.unsettled is None:
+        if self._input.fence.unsettled is None:
             await self.end()
         elif self._written is not None:
-            self._tools.records[self._order.pins.user_cluster] = self._written
+            self._tools.records[self._input.target.user_cluster] = self._written
             self.token, self._until = "", datetime.now(UTC)
 
     async def _update(self, fields: Mapping[str, object], until: datetime | None = None) -> None:
@@ -210,7 +210,7 @@ class Attempt:
 
     async def read(self) -> tuple[Object, Record]:
         """Read the record; `RecordGone` if there is none."""
-        namespace = self._order.pins.user_cluster
+        namespace = self._input.target.user_cluster
         name = self._tools.settings.record
         config_map = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
         if config_map is None:
@@ -229,7 +229,7 @@ class Attempt:
 
     def _claim(self, record: Record) -> dict[str, object]:
         """Return what this attempt writes; a phase after the removal is never set back to one before it."""
-        fence = self._order.fence
+        fence = self._input.fence
         kept = record.furthest in PAST_THE_REMOVAL and fence.phase in BEFORE_THE_REMOVAL
         return {
             "attempt": self.token,
@@ -239,7 +239,7 @@ class Attempt:
             "outcome": None,  # the run that was reset may have had one
             "phase": record.phase if kept else fence.phase,
             "furthest": further(record.furthest, fence.phase),
-            **pinned_fields(self._order.pins),
+            **pinned_fields(self._input.target),
         }
 
     def _must_be_ours(self, record: Record) -> None:
@@ -252,7 +252,7 @@ class Attempt:
     async def _must_not_be_late(self, record: Record) -> None:
         must_not_be_taken_by_hand(record)
         self._must_be_of_this_workflow(record)
-        fence, info = self._order.fence, activity.info()
+        fence, info = self._input.fence, activity.info()
         if record.run_id == fence.run_id:
             late = (record.generation, record.attempt_number) > (fence.generation, info.attempt)
         else:  # one of the two runs is a reset of the other: the newer one counts
@@ -270,7 +270,7 @@ class Attempt:
             )
 
     def _must_be_of_this_workflow(self, record: Record) -> None:
-        identity, fence = self._tools.temporal, self._order.fence
+        identity, fence = self._tools.temporal, self._input.fence
         if not record.belongs_to(
             identity.cluster_id, identity.namespace, fence.workflow_id, fence.first_run_id
         ):
@@ -285,13 +285,13 @@ class Attempt:
         try:
             return await self.read()
         except PreconditionFailed:
-            if self._order.fence.phase in BEFORE_THE_REMOVAL or self.is_deferred:
+            if self._input.fence.phase in BEFORE_THE_REMOVAL or self.is_deferred:
                 raise
         await self._must_still_run()
         with suppress(Conflict):
-            manifest = new_record(self._tools, self._order)
+            manifest = new_record(self._tools, self._input)
             try:
-                await self._tools.cluster.create(CONFIG_MAP, manifest, self._order.pins.user_cluster)
+                await self._tools.cluster.create(CONFIG_MAP, manifest, self._input.target.user_cluster)
             except ClusterError as error:
                 if error.status == 404 or any(
                     c.get("reason") == "NamespaceTerminating" for c in error.causes
@@ -305,7 +305,7 @@ class Attempt:
 
         So a worker that was suspended finds out that another one has long done its step, and all later ones.
         """
-        run = Record.from_data(new_record(self._tools, self._order)["data"])
+        run = Record.from_data(new_record(self._tools, self._input)["data"])
         chain = await self._tools.runs.state_of(run)
         if chain is Chain.UNKNOWN:
             raise NotYet("the record is missing, and Temporal does not say whether this run has ended")
@@ -338,7 +338,7 @@ class _NamespaceIsGone(Exception):
 
 @asynccontextmanager
 async def fenced(
-    tools: Toolbox, order: Order, *, changes: bool = True, defer: bool = False, writes_phase: bool = True
+    tools: Toolbox, input: StepInput, *, changes: bool = True, defer: bool = False, writes_phase: bool = True
 ) -> AsyncIterator[Attempt]:
     """Hold the record for one attempt; `changes` says whether it may change anything in the cluster.
 
@@ -346,7 +346,7 @@ async def fenced(
     A step without a change takes it at its end then, if it `writes_phase`.
     After an error it is released, unless a change may still be under way: then its lease has to run out.
     """
-    attempt = Attempt(tools, order, changes=changes)
+    attempt = Attempt(tools, input, changes=changes)
     await (attempt.begin_or_defer() if defer else attempt.begin())
     try:
         yield attempt

@@ -4,16 +4,16 @@ import asyncio
 from datetime import UTC, datetime
 
 from replace_etcd.errors import EarlierChangesUnknown, LockLost
-from replace_etcd.models.orders import Order
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
+from replace_etcd.models.steps import StepInput
 from replace_etcd.step import report_progress
 
 
-def must_know_earlier_changes(order: Order) -> None:
+def must_know_earlier_changes(input: StepInput) -> None:
     """`EarlierChangesUnknown` if the run continues an earlier one, but would restore only what it changed itself."""
-    fence = order.fence
-    if fence.phase is Phase.ROLLING_BACK and fence.goes_on and not fence.every_way_back:
+    fence = input.fence
+    if fence.phase is Phase.ROLLING_BACK and fence.goes_on and not fence.restores_all_changes:
         raise EarlierChangesUnknown("an earlier run may have changed more than this one knows")
 
 

@@ -13,18 +13,18 @@ from typing import cast
 
 from replace_etcd.cluster import STATEFUL_SET, Object, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
-from replace_etcd.kubernetes.flag_copy import keep_copy
-from replace_etcd.kubernetes.flag_in_config_map import needs_copy
-from replace_etcd.kubernetes.headless_service import name_all_pods
-from replace_etcd.kubernetes.patches import guarded_patch
-from replace_etcd.kubernetes.stateful_set import (
+from replace_etcd.kubernetes.edits.flag_copy import keep_copy
+from replace_etcd.kubernetes.edits.headless_service import name_all_pods
+from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.stateful_set import (
     ON_DELETE,
     flag_of,
     stateful_set_name,
     strategy_meanwhile,
 )
+from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -37,13 +37,13 @@ NEIGHBOURS_SECONDS = 5.0  # a right to watch Services and ConfigMaps is not need
 
 @asynccontextmanager
 async def guarded_edit(
-    tools: Toolbox, attempt: Attempt, pins: Pins, *, flag: bool = True
+    tools: Toolbox, attempt: Attempt, target: ReplacementTarget, *, flag: bool = True
 ) -> AsyncIterator[asyncio.Task[None]]:
     """Restore `OnDelete`, and with `flag` also `existing`, whenever somebody reverts them in this block.
 
     `RecordGone` if somebody deletes the record: the next attempt creates it again, and this one may not restore more.
     """
-    guard = asyncio.create_task(_guard(tools, attempt, pins, flag))
+    guard = asyncio.create_task(_guard(tools, attempt, target, flag))
     guarded = cast("asyncio.Task[object]", asyncio.current_task())
     guard.add_done_callback(lambda ended: None if _ended_well(ended) else guarded.cancel())
     try:
@@ -60,12 +60,14 @@ async def guarded_edit(
 
 
 @asynccontextmanager
-async def guarded_while_waiting(tools: Toolbox, attempt: Attempt, pins: Pins) -> AsyncIterator[None]:
+async def guarded_while_waiting(
+    tools: Toolbox, attempt: Attempt, target: ReplacementTarget
+) -> AsyncIterator[None]:
     """Guard the edit while a step waits for others, if a member is removed and the new one is no voter yet."""
     if attempt.namespace_is_gone or attempt.furthest not in MISSING_A_VOTER:
         yield
         return
-    async with guarded_edit(tools, attempt, pins):
+    async with guarded_edit(tools, attempt, target):
         yield
 
 
@@ -74,17 +76,18 @@ def _ended_well(guard: asyncio.Task[None]) -> bool:
     return not guard.done() or guard.cancelled() or guard.exception() is None
 
 
-async def _guard(tools: Toolbox, attempt: Attempt, pins: Pins, flag: bool) -> None:
+async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
     """Guard the StatefulSet, and beside it Service and ConfigMap, so that none waits for another; all end together."""
-    guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, pins, flag))]
-    if flag and (service := pins.service_to_widen):
+    guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, target, flag))]
+    if flag and (service := target.service_to_widen):
         keep = _keep(
-            f"Service {service} does not name the new member", partial(name_all_pods, tools, attempt, pins)
+            f"Service {service} does not name the new member", partial(name_all_pods, tools, attempt, target)
         )
         guards.append(asyncio.create_task(keep))
-    if needs_copy(pins):  # the new member starts with it until its own restart
+    if needs_copy(target):  # the new member starts with it until its own restart
         keep = _keep(
-            f"ConfigMap {pins.flag.existing} could not be restored", partial(keep_copy, tools, attempt, pins)
+            f"ConfigMap {target.flag.existing} could not be restored",
+            partial(keep_copy, tools, attempt, target),
         )
         guards.append(asyncio.create_task(keep))
     try:
@@ -114,12 +117,14 @@ async def _keep(otherwise: str, make: Callable[[], Awaitable[None]]) -> None:
         await asyncio.sleep(NEIGHBOURS_SECONDS)
 
 
-async def _guard_stateful_set(tools: Toolbox, attempt: Attempt, pins: Pins, flag: bool) -> None:
+async def _guard_stateful_set(
+    tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool
+) -> None:
     """Watch and restore; an error is no reason to stop, unless this attempt has lost the record."""
     while True:
         try:
-            await _until_reverted(tools, pins, flag)
-            await _put_back(tools, attempt, pins, flag)
+            await _until_reverted(tools, target, flag)
+            await _put_back(tools, attempt, target, flag)
         except NotYet:
             continue  # nobody reverted it during this watch
         except RecordGone:
@@ -131,49 +136,49 @@ async def _guard_stateful_set(tools: Toolbox, attempt: Attempt, pins: Pins, flag
             await asyncio.sleep(RETRY_SECONDS)
 
 
-async def _until_reverted(tools: Toolbox, pins: Pins, flag: bool) -> None:
-    name = stateful_set_name(pins)
+async def _until_reverted(tools: Toolbox, target: ReplacementTarget, flag: bool) -> None:
+    name = stateful_set_name(target)
     await tools.cluster.wait_for(
         STATEFUL_SET,
         name,
-        pins.user_cluster,
-        lambda found: bool(_reverted(found, pins, flag)),
+        target.user_cluster,
+        lambda found: bool(_reverted(found, target, flag)),
         seconds=WATCH_SECONDS,
         exists=True,
     )
 
 
-async def _put_back(tools: Toolbox, attempt: Attempt, pins: Pins, flag: bool) -> None:
-    name = stateful_set_name(pins)
+async def _put_back(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
+    name = stateful_set_name(target)
     await guarded_patch(
         tools,
         attempt,
         STATEFUL_SET,
         name,
-        pins.user_cluster,
-        change=lambda found: _reverted(found, pins, flag),
+        target.user_cluster,
+        change=lambda found: _reverted(found, target, flag),
     )
     report_progress(
         "somebody reverted the edit of the StatefulSet while a member is missing; it was restored"
     )
 
 
-def edit_is_undone(found: Object | None, pins: Pins) -> bool:
+def edit_is_undone(found: Object | None, target: ReplacementTarget) -> bool:
     """Whether nothing of the edit is there, because it was never made, or was undone completely."""
-    if found is None or found["metadata"]["uid"] != pins.stateful_set_uid:
+    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         return True
-    return found["spec"]["updateStrategy"] != ON_DELETE and flag_of(found, pins) != pins.flag.existing
+    return found["spec"]["updateStrategy"] != ON_DELETE and flag_of(found, target) != target.flag.existing
 
 
-def _reverted(found: Object | None, pins: Pins, flag: bool) -> Patch:
+def _reverted(found: Object | None, target: ReplacementTarget, flag: bool) -> Patch:
     """Return the patch that restores the edit; empty if it is there, or if the StatefulSet is another one."""
-    if found is None or found["metadata"]["uid"] != pins.stateful_set_uid:
+    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         return []
     operations: Patch = []
-    if found["spec"]["updateStrategy"] != strategy_meanwhile(pins):
+    if found["spec"]["updateStrategy"] != strategy_meanwhile(target):
         operations.append(
-            {"op": "replace", "path": "/spec/updateStrategy", "value": strategy_meanwhile(pins)}
+            {"op": "replace", "path": "/spec/updateStrategy", "value": strategy_meanwhile(target)}
         )
-    if flag and flag_of(found, pins) == pins.flag.original != pins.flag.existing:
-        operations.append({"op": "replace", "path": pins.flag.path, "value": pins.flag.existing})
+    if flag and flag_of(found, target) == target.flag.original != target.flag.existing:
+        operations.append({"op": "replace", "path": target.flag.path, "value": target.flag.existing})
     return operations

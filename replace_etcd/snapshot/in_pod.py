@@ -9,9 +9,14 @@ from replace_etcd.cluster import CommandResult, Sink
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.etcdctl import etcdctl, parse_status
 from replace_etcd.etcd.survivors import output_of
-from replace_etcd.kubernetes.utility_pod import CONTAINER, SCRATCH, access_in_utility_pod, utility_pod_name
-from replace_etcd.models.orders import SnapshotOrder
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CONTAINER,
+    SCRATCH,
+    access_in_utility_pod,
+    utility_pod_name,
+)
 from replace_etcd.models.plan import Survivor
+from replace_etcd.models.steps import SnapshotInput
 from replace_etcd.snapshot.file import SnapshotStatus, free_bytes, parse_snapshot_status
 from replace_etcd.toolbox import Toolbox
 
@@ -58,15 +63,15 @@ exec etcdctl snapshot status "$1" -w json
 class SnapshotInPod:
     """The file of one attempt, with the attempt's token in its name."""
 
-    def __init__(self, tools: Toolbox, order: SnapshotOrder, token: str) -> None:
+    def __init__(self, tools: Toolbox, input: SnapshotInput, token: str) -> None:
         self._tools = tools
-        self._order = order
+        self._input = input
         self._pid_file = f"{SCRATCH}/{token}.pid"
         self.path = f"{SCRATCH}/{token}.db"
 
     async def clean_up(self) -> int:
         """End the commands of earlier attempts and remove their files; return the free bytes."""
-        command = ["/bin/sh", "-c", PREPARE, "sh", SCRATCH, self._order.utility_uid]
+        command = ["/bin/sh", "-c", PREPARE, "sh", SCRATCH, self._input.utility_uid]
         answer = await self._execute(command, PREPARE_SECONDS)
         if answer.exit_code == NOT_THE_POD:
             raise PreconditionFailed("the utility Pod was replaced by another one")
@@ -83,7 +88,7 @@ class SnapshotInPod:
         """
         if len(survivor.client_urls) == 1:
             return survivor.client_urls[0]
-        access = access_in_utility_pod(self._order.pins, self._tools.settings)
+        access = access_in_utility_pod(self._input.target, self._tools.settings)
         failures = []
         for url in survivor.client_urls:
             command = etcdctl(
@@ -102,7 +107,7 @@ class SnapshotInPod:
 
     async def save(self, endpoint: str) -> None:
         """Have a survivor send its database."""
-        access = access_in_utility_pod(self._order.pins, self._tools.settings)
+        access = access_in_utility_pod(self._input.target, self._tools.settings)
         command = etcdctl(["snapshot", "save", self.path], access, endpoint=endpoint, seconds=SAVE_SECONDS)
         answer = await self._execute(self._limited(command, SAVE_SECONDS), SAVE_SECONDS)
         output_of(f"etcdctl snapshot save from {endpoint}", answer)
@@ -133,8 +138,8 @@ class SnapshotInPod:
         return ["/bin/sh", "-c", LIMITED, "sh", self._pid_file, str(seconds), *command]
 
     def _container(self) -> tuple[str, str, str]:
-        pins = self._order.pins
-        return pins.user_cluster, utility_pod_name(pins, self._tools.settings), CONTAINER
+        target = self._input.target
+        return target.user_cluster, utility_pod_name(target, self._tools.settings), CONTAINER
 
     async def _execute(self, command: list[str], seconds: int) -> CommandResult:
         limit = seconds + EXEC_MARGIN_SECONDS

@@ -4,7 +4,7 @@ User clusters of two admin clusters may have the same name, so the ids of a name
 Without a name they are those of an admin cluster that has a Temporal namespace to itself.
 """
 
-from replace_etcd.temporal.answers import REPLACEMENT_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 
 PLAN_PREFIX = "plan-etcd."
 

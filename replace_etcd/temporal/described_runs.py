@@ -12,8 +12,8 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
-from replace_etcd.models.restoring import ID_PREFIX, RestoreResult
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.runs import Chain, UntoldEnd

@@ -7,12 +7,12 @@ from pydantic import BaseModel, ValidationError
 
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
-from replace_etcd.models.plan import Check, Pins, Plan, Verdict
+from replace_etcd.models.plan import Check, Plan, ReplacementTarget, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.restoring import Restored
 from replace_etcd.models.result import Progress, Step, one_line
-from replace_etcd.temporal.answers import ANSWERS, command, temporal_command
+from replace_etcd.temporal.answer_commands import ANSWERS, command, temporal_command
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -29,8 +29,8 @@ _MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
 
 def details(workflow_id: str, request: ReplacementRequest, plan: Plan | None, progress: Progress) -> str:
     """The page of a replacement: the diagnosis, the question to people, the steps, and the plan."""
-    pins = plan.pins if plan else None
-    replica = pins.replica if pins else request.failed_replica or "the failed replica"
+    target = plan.target if plan else None
+    replica = target.replica if target else request.failed_replica or "the failed replica"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
     if progress.diagnosis:
@@ -180,30 +180,30 @@ def _while_held(way_out: str) -> str:
     )
 
 
-def dead_node(pins: Pins) -> str:
+def dead_node(target: ReplacementTarget) -> str:
     """The question if the node of the failed member is not Ready."""
-    lease = pins.node_lease or "unknown"
+    lease = target.node_lease or "unknown"
     state = f"is not Ready (last renewal of its lease: {lease})"
-    if pins.node_is_deleted:
+    if target.node_is_deleted:
         state = "was deleted from Kubernetes"
-    give_up = "resolve with abandon" if pins.is_removed else "abort"
-    problem = f"{pins.node}, the node of {pins.replica}, {state}"
-    if pins.volume_can_move:
+    give_up = "resolve with abandon" if target.is_removed else "abort"
+    problem = f"{target.node}, the node of {target.replica}, {state}"
+    if target.volume_can_move:
         otherwise = "if you know that the machine is off, confirm it, and the pod moves to another node"
-    elif pins.volume_to_leave:
+    elif target.volume_to_leave:
         otherwise = (
             "if you know that the machine is off, confirm it, and the replica starts elsewhere on a new volume;"
-            f" PersistentVolume {pins.volume_to_leave} is kept"
+            f" PersistentVolume {target.volume_to_leave} is kept"
         )
     else:
         otherwise = (
-            f"its volume {pins.claim} is bound to that node, so the member cannot move to another one, unless you"
+            f"its volume {target.claim} is bound to that node, so the member cannot move to another one, unless you"
             f" {give_up} and start again with --new-volume"
         )
     return f"{problem}; bring the node back and resolve with retry, or {give_up}; {otherwise}"
 
 
-def what_stays(phase: Phase, pins: Pins, *, removed: bool) -> str:
+def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str:
     """The state that an unfinished replacement leaves; `removed`: the survivors have confirmed the removal."""
     if phase in REJOINED:
         member, edit = "the new member is a voter", "; the StatefulSet stays as it is now"
@@ -212,10 +212,10 @@ def what_stays(phase: Phase, pins: Pins, *, removed: bool) -> str:
         edit = f", and {EDIT_STAYS}"
     else:
         member, edit = "the member is removed", f": {EDIT_STAYS}, which is safe for members with data"
-    if pins.is_reconciled:
+    if target.is_reconciled:
         return f"{member}; StatefulSet and PodDisruptionBudget were not changed"
     state = f"{member}{edit}"
-    if service := pins.service_to_widen:
+    if service := target.service_to_widen:
         state = f"{state}; Service {service} names pods that are not Ready until the replacement is finished"
     if phase in JOINING:
         return f"{state}; the PodDisruptionBudget admits no eviction until the replacement is finished"

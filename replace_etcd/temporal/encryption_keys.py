@@ -10,7 +10,7 @@ import os
 import re
 from pathlib import Path
 
-from replace_etcd.file_stamp import file_stamp
+from replace_etcd.runtime.file_stamp import file_stamp
 
 SETTING = "REPLACE_ETCD_ENCRYPTION_KEYS_FILE"
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,31}")

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from replace_etcd.models.failed_replicas import FailedReplica, in_words
-from replace_etcd.temporal.answers import ANSWERS, command
+from replace_etcd.temporal.answer_commands import ANSWERS, command
 
 MOST_ROWS = 60
 """The server refuses a page of more than 20,000 bytes."""

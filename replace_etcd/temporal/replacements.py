@@ -45,7 +45,7 @@ from replace_etcd.models import Input
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, prefix_of
-from replace_etcd.temporal.answers import REPLACEMENT_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
 

@@ -24,7 +24,7 @@ from temporalio.envconfig import ClientConfig
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models.restoring import WORKFLOW_TYPE
+from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.temporal import search_attributes
 from replace_etcd.temporal.cluster_identity import REFUSED, identify
 from replace_etcd.temporal.described_runs import TemporalRuns
@@ -39,9 +39,9 @@ __all__ = [
     "TemporalRuns",
     "cluster_id",
     "connect",
+    "ensure_schedule",
     "register_search_attributes",
     "schedule_id",
-    "see_to_schedule",
 ]
 
 SCHEDULE = "restore-interrupted-replacements"
@@ -139,7 +139,7 @@ def schedule_id(admin_cluster: str) -> str:
     return f"{SCHEDULE}.{admin_cluster}" if admin_cluster else SCHEDULE
 
 
-async def see_to_schedule(
+async def ensure_schedule(
     client: Client, task_queue: str, every: float, admin_cluster: str = ""
 ) -> str | None:
     """Create or update the Schedule that looks for interrupted replacements; return what is wrong, or None.

@@ -17,8 +17,8 @@ from lab.kubeconfig import write_kubeconfig
 from lab.pki import AdminPki
 from replace_etcd.cluster import CONFIG_MAP, POD, AdminCluster
 from replace_etcd.errors import ClusterError, NotStarted, Unauthenticated
-from replace_etcd.kubernetes import api_server
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client import api_server
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.busy_api_server import too_busy_for
 from tests.support.lab.control_plane import KINDS
 from tests.support.lab.world import World

@@ -19,7 +19,7 @@ from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
 from replace_etcd.cluster import Kind
 from replace_etcd.errors import ReplacementError
-from replace_etcd.kubernetes.admin_cluster import ConfigException, connect
+from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.world import World

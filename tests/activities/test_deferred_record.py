@@ -9,25 +9,25 @@ from activities.etcd_members import EtcdMemberActivities
 from activities.node import NodeActivities
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import LockLost, RecordGone, RemovalDidNotStart, Unreachable
-from replace_etcd.models.orders import Order, UncordonOrder
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.steps import StepInput, UncordonInput
 from replace_etcd.record.fence import fenced
 from tests.support.activity_bench import SETTINGS, now
 from tests.support.stored_record import is_cordoned, read, write
 
 
-def undisturbed(bench, kind=Order, **changes):
-    order = bench.order(kind, Phase.DRAINING)
-    return order.model_copy(update={"fence": order.fence.model_copy(update={"unsettled": [], **changes})})
+def undisturbed(bench, kind=StepInput, **changes):
+    input = bench.input(kind, Phase.DRAINING)
+    return input.model_copy(update={"fence": input.fence.model_copy(update={"unsettled": [], **changes})})
 
 
 async def holder(bench):
     return (await read(bench))[1].generation
 
 
-async def in_a_step(bench, order, block, number=1):
+async def in_a_step(bench, input, block, number=1):
     async def step():
-        async with fenced(bench.tools, order, defer=True) as attempt:
+        async with fenced(bench.tools, input, defer=True) as attempt:
             return await block(attempt)
 
     environment = ActivityEnvironment()
@@ -49,7 +49,7 @@ async def test_there_is_no_lease_before_the_first_change(bench):
 
 async def test_a_step_without_a_change_still_writes_its_phase(bench):
     await bench.claim()
-    await bench.run(NodeActivities(bench.tools).uncordon_node, undisturbed(bench, UncordonOrder))
+    await bench.run(NodeActivities(bench.tools).uncordon_node, undisturbed(bench, UncordonInput))
     _, record = await read(bench)
     assert (record.generation, record.phase) == (2, Phase.DRAINING)
 
@@ -103,13 +103,13 @@ async def test_nothing_is_changed_if_another_has_taken_the_record(bench, meanwhi
 async def test_a_deleted_record_is_created_again_only_by_an_attempt_that_has_read_nothing_yet(bench):
     await bench.claim()
     config_map, _ = await read(bench)
-    place = (CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster)
+    place = (CONFIG_MAP, SETTINGS.record, bench.target.user_cluster)
     await bench.cluster.delete(*place, uid=config_map["metadata"]["uid"])
-    order = undisturbed(bench, phase=Phase.CLEANING)
+    input = undisturbed(bench, phase=Phase.CLEANING)
     with pytest.raises(RecordGone):
-        await in_a_step(bench, order, lambda attempt: attempt.check_before_change())
+        await in_a_step(bench, input, lambda attempt: attempt.check_before_change())
     assert await bench.cluster.get(*place) is None
-    assert await in_a_step(bench, order, lambda _: holder(bench), 2) == 2
+    assert await in_a_step(bench, input, lambda _: holder(bench), 2) == 2
 
 
 async def test_an_attempt_does_not_wait_for_its_own_lease_after_a_lost_answer(bench, monkeypatch):
@@ -169,7 +169,7 @@ async def test_no_removal_is_sent_if_a_later_order_came_during_the_checks(bench,
 async def test_no_removal_is_sent_if_the_record_was_deleted_during_the_checks(bench, monkeypatch):
     async def delete():
         uid = (await read(bench))[0]["metadata"]["uid"]
-        await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster, uid=uid)
+        await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster, uid=uid)
 
     with pytest.raises(RemovalDidNotStart):
         await remove(bench, monkeypatch, delete)

@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.doctor import DoctorActivities
 from replace_etcd.cluster import STATEFUL_SET, AdminCluster
-from replace_etcd.models.diagnosis import Diagnosed, DiagnosisRequest
+from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
@@ -26,8 +26,8 @@ async def diagnosed(
     bench: Bench, cluster: AdminCluster, user_cluster: str | None, **settings: object
 ) -> dict[str, Check]:
     tools = Toolbox(cluster, Settings.model_validate(settings), IDENTITY, bench.tools.runs)
-    request = DiagnosisRequest(user_cluster=user_cluster)
-    seen: Diagnosed = await ActivityEnvironment().run(DoctorActivities(tools).diagnose, request)
+    request = DoctorRequest(user_cluster=user_cluster)
+    seen: DoctorResult = await ActivityEnvironment().run(DoctorActivities(tools).diagnose, request)
     assert seen.host
     return {check.name: check for check in seen.checks}
 

@@ -27,12 +27,12 @@ from replace_etcd.errors import (
     RemovalForgotten,
 )
 from replace_etcd.etcd import removal
-from replace_etcd.kubernetes.patches import guarded_patch
-from replace_etcd.models.orders import Order, UncordonOrder
+from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
@@ -44,7 +44,7 @@ FURTHEST = [(Phase.SNAPSHOTTING, RemovalDidNotStart), (Phase.REMOVING, OutcomeUn
 
 async def test_an_order_takes_the_record_and_gives_it_up(bench: Bench) -> None:
     await bench.claim()
-    await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order, Phase.DRAINING))
+    await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
     _, record = await read(bench)
     assert (record.generation, record.phase) == (2, Phase.DRAINING)
     assert record.until <= now()
@@ -53,7 +53,7 @@ async def test_an_order_takes_the_record_and_gives_it_up(bench: Bench) -> None:
 
 async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(bench: Bench) -> None:
     await bench.claim()
-    early, later = bench.order(Order), bench.order(UncordonOrder)
+    early, later = bench.input(StepInput), bench.input(UncordonInput)
     node = NodeActivities(bench.tools)
     await bench.run(node.uncordon_node, later)
     with pytest.raises(LockLost, match="is late"):
@@ -64,30 +64,30 @@ async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(bench: Be
 async def test_a_retry_waits_until_its_twin_can_act_no_more(bench: Bench) -> None:
     await bench.claim()
     until = now() + timedelta(seconds=2)
-    order = bench.order(Order)
-    await write(bench, attempt="the-twin", generation=order.fence.generation, until=until)
-    await bench.run(NodeActivities(bench.tools).cordon_node, order)
+    input = bench.input(StepInput)
+    await write(bench, attempt="the-twin", generation=input.fence.generation, until=until)
+    await bench.run(NodeActivities(bench.tools).cordon_node, input)
     assert now() > until
 
 
-def seeing_ends(order: Order, *unsettled: int) -> Order:
+def seeing_ends(input: StepInput, *unsettled: int) -> StepInput:
     """An order of a workflow that tells which earlier ones may still change something."""
-    return order.model_copy(update={"fence": order.fence.model_copy(update={"unsettled": list(unsettled)})})
+    return input.model_copy(update={"fence": input.fence.model_copy(update={"unsettled": list(unsettled)})})
 
 
 async def test_an_order_waits_only_for_those_whose_end_the_workflow_has_not_seen(bench: Bench) -> None:
     await bench.claim()
-    node, first = NodeActivities(bench.tools), seeing_ends(bench.order(Order))
+    node, first = NodeActivities(bench.tools), seeing_ends(bench.input(StepInput))
     await bench.run(node.cordon_node, first)
     _, record = await read(bench)
     assert (record.generation, record.until > now()) == (first.fence.generation, True), "no write at its end"
-    await bench.run(node.cordon_node, seeing_ends(bench.order(Order)))
+    await bench.run(node.cordon_node, seeing_ends(bench.input(StepInput)))
     assert now() < record.until
 
     until = now() + timedelta(seconds=1)
-    lost = bench.order(Order).fence.generation
+    lost = bench.input(StepInput).fence.generation
     await write(bench, attempt="lost", generation=lost, until=until)
-    await bench.run(node.cordon_node, seeing_ends(bench.order(Order), lost))
+    await bench.run(node.cordon_node, seeing_ends(bench.input(StepInput), lost))
     assert now() > until
 
 
@@ -107,13 +107,13 @@ async def test_an_order_takes_the_record_as_the_one_before_has_left_it_unless_so
 
     async def take_turns() -> None:
         for _ in range(2):
-            attempt = Attempt(bench.tools, bench.order(Order))
+            attempt = Attempt(bench.tools, bench.input(StepInput))
             await attempt.begin()
             await attempt.end()
         assert reads == 0
         await write(bench, taken_by_hand="ann")
         with pytest.raises(LockLost, match="ann has taken over"):
-            await Attempt(bench.tools, bench.order(Order)).begin()
+            await Attempt(bench.tools, bench.input(StepInput)).begin()
 
     await in_an_activity(take_turns)
 
@@ -121,10 +121,10 @@ async def test_an_order_takes_the_record_as_the_one_before_has_left_it_unless_so
 async def test_nobody_waits_for_an_attempt_that_changes_nothing(bench: Bench) -> None:
     """A worker that is killed during the snapshot."""
     await bench.claim()
-    order = bench.order(Order)
+    input = bench.input(StepInput)
 
     async def take_turns() -> None:
-        killed, retry = (Attempt(bench.tools, order, changes=False) for _ in range(2))
+        killed, retry = (Attempt(bench.tools, input, changes=False) for _ in range(2))
         await killed.begin()
         await killed.check_before_change()
         _, record = await read(bench)
@@ -138,13 +138,13 @@ async def test_nobody_waits_for_an_attempt_that_changes_nothing(bench: Bench) ->
 
 async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(bench: Bench) -> None:
     await bench.claim()
-    order = bench.order(Order)
-    sleeper = Attempt(bench.tools, order)
+    input = bench.input(StepInput)
+    sleeper = Attempt(bench.tools, input)
 
     async def take_turns() -> None:
         await sleeper.begin()
         await write(bench, until=now() - timedelta(seconds=1))
-        other = Attempt(bench.tools, order)
+        other = Attempt(bench.tools, input)
         await other.begin()
         with pytest.raises(LockLost, match="another attempt has the record"):
             await sleeper.check_before_change()
@@ -157,7 +157,7 @@ async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(bench: Be
 async def test_no_change_of_a_lost_attempt_passes(bench: Bench, left: float) -> None:
     """Not even those that are checked right after the first one, which has found it out."""
     await bench.claim()
-    sleeper = Attempt(bench.tools, bench.order(Order))
+    sleeper = Attempt(bench.tools, bench.input(StepInput))
 
     async def act() -> None:
         await sleeper.begin()
@@ -172,7 +172,7 @@ async def test_no_change_of_a_lost_attempt_passes(bench: Bench, left: float) -> 
 
 async def test_an_attempt_gives_up_its_own_record_and_keeps_what_others_wrote(bench: Bench) -> None:
     await bench.claim()
-    early, late = (Attempt(bench.tools, bench.order(Order)) for _ in range(2))
+    early, late = (Attempt(bench.tools, bench.input(StepInput)) for _ in range(2))
 
     async def take_turns() -> None:
         await early.begin()
@@ -194,13 +194,13 @@ async def test_what_goes_on_has_no_outcome_any_more(bench: Bench) -> None:
     """A reset of a run that was abandoned: the janitor would take it for concluded, whatever became of it."""
     await bench.claim()
     await write(bench, outcome=Outcome.LEFT_INCOMPLETE)
-    await in_an_activity(Attempt(bench.tools, bench.order(Order)).begin)
+    await in_an_activity(Attempt(bench.tools, bench.input(StepInput)).begin)
     assert (await read(bench))[1].outcome is None
 
 
 async def test_the_phase_is_written_before_the_change_that_it_announces(bench: Bench) -> None:
     await bench.claim()
-    attempt = Attempt(bench.tools, bench.order(Order, Phase.DRAINING))
+    attempt = Attempt(bench.tools, bench.input(StepInput, Phase.DRAINING))
 
     async def announce() -> None:
         await attempt.begin()
@@ -216,9 +216,9 @@ async def test_settling_a_removal_is_idempotent_and_keeps_the_phase(bench: Bench
     await bench.claim()
     await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
     members = EtcdMemberActivities(bench.tools)
-    order = bench.order(Order, Phase.DRAINING)
+    input = bench.input(StepInput, Phase.DRAINING)
     for _ in range(2):
-        assert (await bench.run(members.settle_removal, order)).may_be_sent
+        assert (await bench.run(members.settle_removal, input)).may_be_sent
     assert (await read(bench))[1].phase is Phase.REMOVING
 
 
@@ -235,7 +235,7 @@ async def test_a_question_that_had_no_turn_settles_nothing(
 
     monkeypatch.setattr(members._survivors, "run", busy)
     with pytest.raises(NotSent):
-        await bench.run(members.settle_removal, bench.order(Order, Phase.DRAINING))
+        await bench.run(members.settle_removal, bench.input(StepInput, Phase.DRAINING))
     _, record = await read(bench)
     assert (record.attempt, record.phase) == ("", Phase.REMOVING), "the next attempt need not wait"
 
@@ -244,32 +244,32 @@ async def test_asking_whether_a_removal_was_sent_is_no_sign_of_one(bench: Bench)
     """Else a run that is reset to somewhere on its way back would take itself for one that forgot a removal."""
     await bench.claim()
     await write(bench, phase=Phase.SNAPSHOTTING, furthest=Phase.SNAPSHOTTING)
-    order = bench.order(Order, Phase.REMOVING)
+    input = bench.input(StepInput, Phase.REMOVING)
     for _ in range(2):
-        assert not (await bench.run(EtcdMemberActivities(bench.tools).settle_removal, order)).may_be_sent
+        assert not (await bench.run(EtcdMemberActivities(bench.tools).settle_removal, input)).may_be_sent
     assert (await read(bench))[1].furthest is Phase.SNAPSHOTTING
 
 
 async def test_the_record_names_the_node_of_the_latest_plan(bench: Bench) -> None:
     """The pod of a dead node comes up on another one: it is that one which is to be given up."""
     await bench.claim()
-    order = bench.order(Order)
-    elsewhere = order.model_copy(update={"pins": order.pins.model_copy(update={"node": "elsewhere"})})
+    input = bench.input(StepInput)
+    elsewhere = input.model_copy(update={"target": input.target.model_copy(update={"node": "elsewhere"})})
     await in_an_activity(Attempt(bench.tools, elsewhere).begin)
     _, record = await read(bench)
-    assert record.pins is not None
-    assert (record.node, record.pins.node) == ("elsewhere", "elsewhere")
+    assert record.target is not None
+    assert (record.node, record.target.node) == ("elsewhere", "elsewhere")
 
 
 async def test_without_the_record_a_removal_may_have_been_sent(bench: Bench) -> None:
-    order = bench.order(Order, Phase.REMOVING)
-    assert (await bench.run(EtcdMemberActivities(bench.tools).settle_removal, order)).may_be_sent
+    input = bench.input(StepInput, Phase.REMOVING)
+    assert (await bench.run(EtcdMemberActivities(bench.tools).settle_removal, input)).may_be_sent
 
 
 async def test_no_order_lowers_the_phase_past_the_removal(bench: Bench) -> None:
     await bench.claim()
     await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
-    await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order, Phase.DRAINING))
+    await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
     assert (await read(bench))[1].phase is Phase.REMOVING
 
 
@@ -278,7 +278,7 @@ async def test_a_reset_to_before_the_removal_does_not_forget_it(bench: Bench) ->
     await write(bench, phase=Phase.CLEANING, furthest=Phase.CLEANING)
     bench.runs.newest["the-reset"] = True
     for phase in (Phase.DRAINING, Phase.ROLLING_BACK):
-        reset = UncordonOrder(pins=bench.pins, fence=bench.fence(9, phase, run_id="the-reset"))
+        reset = UncordonInput(target=bench.target, fence=bench.fence(9, phase, run_id="the-reset"))
         with pytest.raises(RemovalForgotten):
             await bench.run(NodeActivities(bench.tools).uncordon_node, reset)
 
@@ -288,7 +288,7 @@ async def test_a_reset_can_ask_what_became_of_the_removal(bench: Bench) -> None:
     await bench.claim()
     await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
     bench.runs.newest["the-reset"] = True
-    asking = Order(pins=bench.pins, fence=bench.fence(9, Phase.REMOVING, run_id="the-reset"))
+    asking = StepInput(target=bench.target, fence=bench.fence(9, Phase.REMOVING, run_id="the-reset"))
     settled = await bench.run(EtcdMemberActivities(bench.tools).settle_removal, asking)
     assert settled.may_be_sent  # there are no survivors here to say that it is lost
 
@@ -296,7 +296,7 @@ async def test_a_reset_can_ask_what_became_of_the_removal(bench: Bench) -> None:
 async def test_the_newest_run_of_a_chain_counts_however_late_the_other_wrote(bench: Bench) -> None:
     """An activity of the run that was reset may write until it hears of its end."""
     await bench.claim()
-    reset = Order(pins=bench.pins, fence=bench.fence(9, Phase.DRAINING, run_id="the-reset"))
+    reset = StepInput(target=bench.target, fence=bench.fence(9, Phase.DRAINING, run_id="the-reset"))
     bench.runs.newest["the-reset"] = True
     await write(bench, updated_at=now() + timedelta(seconds=60))
     await bench.run(NodeActivities(bench.tools).cordon_node, reset)
@@ -308,40 +308,40 @@ async def test_a_run_that_was_reset_is_late_however_new_its_order_is(bench: Benc
     await write(bench, run_id="the-reset", updated_at=now() - timedelta(seconds=60))
     bench.runs.newest[bench.run_id] = False
     with pytest.raises(LockLost, match="is late"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order, Phase.DRAINING))
+        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
 
 
 async def test_an_older_attempt_does_not_take_the_record_from_a_newer_one(bench: Bench) -> None:
     await bench.claim()
-    order = bench.order(Order)
-    newer = {"attempt": "the-newer", "attempt_number": 2, "generation": order.fence.generation}
+    input = bench.input(StepInput)
+    newer = {"attempt": "the-newer", "attempt_number": 2, "generation": input.fence.generation}
     await write(bench, until=now() - timedelta(seconds=1), **newer)
     with pytest.raises(LockLost, match="is late"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, order)
+        await bench.run(NodeActivities(bench.tools).cordon_node, input)
 
 
 async def test_the_node_is_given_back_where_the_namespace_is_gone(bench: Bench) -> None:
     await bench.claim()
     node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.order(Order))
-    bench.pins = bench.pins.model_copy(update={"user_cluster": "no-such-namespace"})
+    await bench.run(node.cordon_node, bench.input(StepInput))
+    bench.target = bench.target.model_copy(update={"user_cluster": "no-such-namespace"})
     holder = {
         "op": "add",
         "path": "/metadata/annotations/replace-etcd~1cordon.no-such-namespace",
         "value": "cordoned",
     }
-    found = await bench.cluster.get(NODE, bench.pins.node)
+    found = await bench.cluster.get(NODE, bench.target.node)
     assert found is not None
     mine = next(key for key in found["metadata"]["annotations"] if key.startswith("replace-etcd/"))
     gone = {"op": "remove", "path": f"/metadata/annotations/{mine.replace('/', '~1')}"}
-    await bench.cluster.patch(NODE, bench.pins.node, None, [holder, gone])
-    await bench.run(node.uncordon_node, bench.order(UncordonOrder, Phase.ROLLING_BACK))
+    await bench.cluster.patch(NODE, bench.target.node, None, [holder, gone])
+    await bench.run(node.uncordon_node, bench.input(UncordonInput, Phase.ROLLING_BACK))
     assert not await is_cordoned(bench)
 
 
 async def test_a_second_replacement_cannot_claim_the_record(bench: Bench) -> None:
     await bench.claim()
-    other = Order(pins=bench.pins, fence=bench.fence(1, first_run_id="another", run_id="another"))
+    other = StepInput(target=bench.target, fence=bench.fence(1, first_run_id="another", run_id="another"))
     with pytest.raises(LockLost, match="another replacement is under way"):
         await bench.run(RecordActivities(bench.tools).claim_replacement_record, other)
 
@@ -350,7 +350,7 @@ async def test_the_same_workflow_id_on_another_temporal_is_another_replacement(b
     await bench.claim()
     elsewhere = Toolbox(bench.cluster, SETTINGS, TemporalIdentity("temporal-2", "default"), bench.runs)
     with pytest.raises(LockLost):
-        await bench.run(NodeActivities(elsewhere).cordon_node, bench.order(Order))
+        await bench.run(NodeActivities(elsewhere).cordon_node, bench.input(StepInput))
     assert not await is_cordoned(bench)
 
 
@@ -358,8 +358,8 @@ async def test_a_replacement_goes_on_where_the_workers_token_may_read_less(bench
     """Such a token does not tell the cluster's id, only that of the namespace."""
     await bench.claim()
     narrow = Toolbox(bench.cluster, SETTINGS, TemporalIdentity("namespace 7f3a", "default"), bench.runs)
-    await bench.run(RecordActivities(narrow).claim_replacement_record, bench.order(Order))
-    await bench.run(NodeActivities(narrow).cordon_node, bench.order(Order))
+    await bench.run(RecordActivities(narrow).claim_replacement_record, bench.input(StepInput))
+    await bench.run(NodeActivities(narrow).cordon_node, bench.input(StepInput))
     assert await is_cordoned(bench)
 
 
@@ -372,7 +372,7 @@ async def test_a_record_is_taken_over_by_the_run_whose_plan_names_it(bench: Benc
     )
     next_run = bench.fence(1, first_run_id="another", run_id="another", previous_run_ids=[bench.run_id])
     await bench.run(
-        RecordActivities(bench.tools).claim_replacement_record, Order(pins=bench.pins, fence=next_run)
+        RecordActivities(bench.tools).claim_replacement_record, StepInput(target=bench.target, fence=next_run)
     )
     _, record = await read(bench)
     assert (record.first_run_id, record.previous_run_ids, record.outcome) == ("another", [bench.run_id], None)
@@ -382,7 +382,7 @@ async def test_a_record_is_taken_over_by_the_run_whose_plan_names_it(bench: Benc
 async def test_a_record_that_the_plan_did_not_see_is_not_taken_over(bench: Bench) -> None:
     await bench.claim()
     await write(bench, outcome=Outcome.LEFT_INCOMPLETE)
-    other = Order(pins=bench.pins, fence=bench.fence(1, first_run_id="another", run_id="another"))
+    other = StepInput(target=bench.target, fence=bench.fence(1, first_run_id="another", run_id="another"))
     with pytest.raises(LockLost, match="another replacement"):
         await bench.run(RecordActivities(bench.tools).claim_replacement_record, other)
 
@@ -394,17 +394,17 @@ async def test_claiming_twice_is_claiming_once(bench: Bench) -> None:
 
 async def test_a_forward_step_gives_up_where_the_record_is_gone(bench: Bench) -> None:
     with pytest.raises(PreconditionFailed, match="somebody deleted the record"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order))
+        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput))
 
 
 async def test_a_compensation_writes_the_record_again_where_it_is_gone(bench: Bench) -> None:
     await bench.claim()
     node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.order(Order))
+    await bench.run(node.cordon_node, bench.input(StepInput))
     config_map, _ = await read(bench)
     metadata = config_map["metadata"]
     await bench.cluster.delete(CONFIG_MAP, metadata["name"], metadata["namespace"], uid=metadata["uid"])
-    await bench.run(node.uncordon_node, bench.order(UncordonOrder, Phase.ROLLING_BACK))
+    await bench.run(node.uncordon_node, bench.input(UncordonInput, Phase.ROLLING_BACK))
     assert not await is_cordoned(bench)
 
 
@@ -418,25 +418,25 @@ async def test_a_record_that_went_last_is_not_written_again(
     """A frozen worker wakes up when its run has ended: no record and no cordon come back."""
     bench.runs.states[bench.run_id] = chain
     with pytest.raises(refusal):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order, Phase.CLEANING))
-    assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster) is None
+        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.CLEANING))
+    assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster) is None
     assert not await is_cordoned(bench)
 
 
 async def test_deleting_the_record_comes_last_and_is_idempotent(bench: Bench) -> None:
     await bench.claim()
     record = RecordActivities(bench.tools)
-    order = bench.order(Order, Phase.VERIFYING)
-    await bench.run(record.delete_replacement_record, order)
-    await bench.run(record.delete_replacement_record, order)
-    assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster) is None
+    input = bench.input(StepInput, Phase.VERIFYING)
+    await bench.run(record.delete_replacement_record, input)
+    await bench.run(record.delete_replacement_record, input)
+    assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster) is None
 
 
-def the_reset(bench: Bench, **changes: object) -> UncordonOrder:
+def the_reset(bench: Bench, **changes: object) -> UncordonInput:
     """An order to go back, of a run that is a reset of the one that has the record."""
     bench.runs.newest["the-reset"] = True
     fence = bench.fence(9, Phase.ROLLING_BACK, run_id="the-reset", **changes)
-    return UncordonOrder(pins=bench.pins, fence=fence)
+    return UncordonInput(target=bench.target, fence=fence)
 
 
 @pytest.mark.parametrize("recorded", [True, False])
@@ -447,30 +447,30 @@ async def test_a_reset_puts_nothing_back_before_it_knows_all_that_was_begun(
     if recorded:
         await bench.claim()
         before = await read(bench)
-    order = the_reset(bench, every_way_back=False)
+    input = the_reset(bench, restores_all_changes=False)
     with pytest.raises(EarlierChangesUnknown, match="may have changed more than this one knows"):
-        await bench.run(NodeActivities(bench.tools).uncordon_node, order)
+        await bench.run(NodeActivities(bench.tools).uncordon_node, input)
     with pytest.raises(EarlierChangesUnknown):
-        await bench.run(RecordActivities(bench.tools).delete_replacement_record, order)
+        await bench.run(RecordActivities(bench.tools).delete_replacement_record, input)
     if recorded:
         assert await read(bench) == before
         await bench.run(NodeActivities(bench.tools).uncordon_node, the_reset(bench))
     else:
-        assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.pins.user_cluster) is None
+        assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster) is None
 
 
 async def test_a_reset_gives_up_every_node_that_the_user_cluster_has(bench: Bench) -> None:
     """Its pod has moved from the node of a run that was reset; what others hold stays theirs."""
     await bench.claim()
     node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.order(Order, Phase.DRAINING))
-    there = bench.pins.model_copy(update={"node": "node-of-before", "node_uid": "uid-of-before"})
-    order = the_reset(bench).model_copy(update={"pins": there})
-    own = bench.order(UncordonOrder, Phase.ROLLING_BACK).model_copy(update={"pins": there})
+    await bench.run(node.cordon_node, bench.input(StepInput, Phase.DRAINING))
+    there = bench.target.model_copy(update={"node": "node-of-before", "node_uid": "uid-of-before"})
+    input = the_reset(bench).model_copy(update={"target": there})
+    own = bench.input(UncordonInput, Phase.ROLLING_BACK).model_copy(update={"target": there})
     await bench.run(node.uncordon_node, own)
     assert await is_cordoned(bench)
-    done = await bench.run(node.uncordon_node, order)
-    assert done.note.endswith(f"{bench.pins.node} was released, too")
+    done = await bench.run(node.uncordon_node, input)
+    assert done.note.endswith(f"{bench.target.node} was released, too")
     assert not await is_cordoned(bench)
 
 
@@ -482,24 +482,24 @@ async def test_a_further_node_that_takes_no_patch_does_not_keep_the_rest_from_go
 
     await bench.claim()
     node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.order(Order, Phase.DRAINING))
+    await bench.run(node.cordon_node, bench.input(StepInput, Phase.DRAINING))
     monkeypatch.setattr(node_activities, "release_node", refused)
-    elsewhere = bench.pins.model_copy(update={"node": "node-of-before"})
-    order = the_reset(bench).model_copy(update={"pins": elsewhere})
-    done = await bench.run(node.uncordon_node, order)
-    assert f"{bench.pins.node} could not be released: 403 Forbidden: a webhook says no" in done.note
+    elsewhere = bench.target.model_copy(update={"node": "node-of-before"})
+    input = the_reset(bench).model_copy(update={"target": elsewhere})
+    done = await bench.run(node.uncordon_node, input)
+    assert f"{bench.target.node} could not be released: 403 Forbidden: a webhook says no" in done.note
 
 
 async def test_a_reset_recalls_the_pins_by_which_something_was_begun(bench: Bench) -> None:
     """A pod that moved was evicted from another node than the one that the reset knows."""
     recall = EtcdMemberActivities(bench.tools).recall_what_was_begun
-    order = the_reset(bench)
+    input = the_reset(bench)
     await bench.claim()
-    moved = bench.pins.model_copy(update={"node": "another"})
-    await write(bench, pins=moved, furthest=Phase.DRAINING)
-    assert (await bench.run(recall, order)).pins == moved
-    await write(bench, pins=None)
-    assert (await bench.run(recall, order)).pins == bench.pins, "a record of an older release"
+    moved = bench.target.model_copy(update={"node": "another"})
+    await write(bench, target=moved, furthest=Phase.DRAINING)
+    assert (await bench.run(recall, input)).target == moved
+    await write(bench, target=None)
+    assert (await bench.run(recall, input)).target == bench.target, "a record of an older release"
 
 
 async def test_a_reset_that_recalls_a_removal_has_no_way_back(bench: Bench) -> None:
@@ -507,14 +507,14 @@ async def test_a_reset_that_recalls_a_removal_has_no_way_back(bench: Bench) -> N
     await bench.claim()
     await write(bench, furthest=Phase.REMOVING, run_id="the-reset")
     recalled = await bench.run(EtcdMemberActivities(bench.tools).recall_what_was_begun, the_reset(bench))
-    assert (recalled.way_back, recalled.furthest) == (False, Phase.REMOVING)
+    assert (recalled.can_roll_back, recalled.furthest) == (False, Phase.REMOVING)
 
 
 async def test_a_record_that_says_past_the_removal_needs_no_survivors_word(bench: Bench) -> None:
     await bench.claim()
     await write(bench, furthest=Phase.CLEANING)
     recalled = await bench.run(EtcdMemberActivities(bench.tools).recall_what_was_begun, the_reset(bench))
-    assert (recalled.way_back, recalled.is_removed) == (False, True)
+    assert (recalled.can_roll_back, recalled.is_removed) == (False, True)
 
 
 async def test_somebody_elses_record_is_nothing_to_recall(bench: Bench) -> None:
@@ -541,7 +541,7 @@ async def test_a_step_that_is_stopped_between_its_changes_gives_the_record_up_at
     await bench.claim()
 
     async def stopped() -> None:
-        async with fenced(bench.tools, bench.order(Order)) as attempt:
+        async with fenced(bench.tools, bench.input(StepInput)) as attempt:
             await attempt.check_before_change()
             if answered:
                 attempt.settled()
@@ -558,9 +558,11 @@ async def test_a_patch_that_has_its_answer_is_not_under_way_any_more(bench: Benc
     await bench.claim()
 
     async def stopped() -> None:
-        async with fenced(bench.tools, bench.order(Order)) as attempt:
+        async with fenced(bench.tools, bench.input(StepInput)) as attempt:
             cordoned = [{"op": "add", "path": "/spec/unschedulable", "value": True}]
-            await guarded_patch(bench.tools, attempt, NODE, bench.pins.node, None, change=lambda _: cordoned)
+            await guarded_patch(
+                bench.tools, attempt, NODE, bench.target.node, None, change=lambda _: cordoned
+            )
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
@@ -571,7 +573,7 @@ async def test_a_patch_that_has_its_answer_is_not_under_way_any_more(bench: Benc
 
 async def take_by_hand(bench: Bench) -> None:
     """What the words of the record tell a person to do first."""
-    name, namespace = SETTINGS.record, bench.pins.user_cluster
+    name, namespace = SETTINGS.record, bench.target.user_cluster
     taken = {"op": "add", "path": f"/data/{TAKEN_BY_HAND}", "value": "ann"}
     await bench.cluster.patch(CONFIG_MAP, name, namespace, [taken])
 
@@ -580,8 +582,8 @@ async def test_a_record_that_a_person_has_taken_lets_no_order_change_anything(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await bench.claim()
-    order = bench.order(Order)
-    under_way = Attempt(bench.tools, order)
+    input = bench.input(StepInput)
+    under_way = Attempt(bench.tools, input)
 
     async def taken_in_the_middle() -> None:
         await under_way.begin()
@@ -592,7 +594,7 @@ async def test_a_record_that_a_person_has_taken_lets_no_order_change_anything(
 
     await ActivityEnvironment().run(taken_in_the_middle)
     with pytest.raises(LockLost, match="ann has taken"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order))
+        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput))
     assert not await is_cordoned(bench)
     assert (await read(bench))[1].taken_by_hand == "ann"
 
@@ -603,29 +605,31 @@ async def test_a_record_that_a_person_has_taken_cannot_be_claimed(bench: Bench) 
     with pytest.raises(LockLost, match="ann has taken"):
         await bench.claim()
     next_run = bench.fence(1, first_run_id="another", run_id="another")
-    order = Order(pins=bench.pins, fence=next_run.model_copy(update={"previous_run_ids": [bench.run_id]}))
+    input = StepInput(
+        target=bench.target, fence=next_run.model_copy(update={"previous_run_ids": [bench.run_id]})
+    )
     with pytest.raises(LockLost, match="ann has taken"):
-        await bench.run(RecordActivities(bench.tools).claim_replacement_record, order)
+        await bench.run(RecordActivities(bench.tools).claim_replacement_record, input)
 
 
 async def test_a_first_removal_whose_record_is_gone_was_certainly_not_sent(bench: Bench) -> None:
     """Then there is a way back; a later attempt cannot know what the one before it has sent."""
     remove = EtcdMemberActivities(bench.tools).remove_member
-    order = bench.order(Order, Phase.SNAPSHOTTING)
+    input = bench.input(StepInput, Phase.SNAPSHOTTING)
     with pytest.raises(RemovalDidNotStart, match="somebody deleted the record"):
-        await bench.run(remove, order)
-    next_run = order.model_copy(
-        update={"fence": order.fence.model_copy(update={"previous_run_ids": ["run-0"]})}
+        await bench.run(remove, input)
+    next_run = input.model_copy(
+        update={"fence": input.fence.model_copy(update={"previous_run_ids": ["run-0"]})}
     )
     with pytest.raises(OutcomeUnknown, match="somebody deleted the record"):
         await bench.run(remove, next_run)
-    reset = order.model_copy(update={"fence": order.fence.model_copy(update={"run_id": "another"})})
+    reset = input.model_copy(update={"fence": input.fence.model_copy(update={"run_id": "another"})})
     with pytest.raises(OutcomeUnknown, match="somebody deleted the record"):
         await bench.run(remove, reset)
     second = ActivityEnvironment()
     second.info = dataclasses.replace(second.info, attempt=2)
     with pytest.raises(OutcomeUnknown, match="somebody deleted the record"):
-        await second.run(remove, order)
+        await second.run(remove, input)
 
 
 @pytest.mark.parametrize(("furthest", "error"), FURTHEST)
@@ -638,16 +642,16 @@ async def test_a_record_that_is_lost_right_before_the_removal(
     activities = EtcdMemberActivities(bench.tools)
 
     async def members(*_: object) -> list[Member]:
-        return [Member(id=bench.pins.member_id, name=bench.pins.member_name, peer_urls=[])]
+        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
 
     async def safe(*_: object) -> None:
-        uid, namespace = (await read(bench))[0]["metadata"]["uid"], bench.pins.user_cluster
+        uid, namespace = (await read(bench))[0]["metadata"]["uid"], bench.target.user_cluster
         await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, namespace, uid=uid)
 
     monkeypatch.setattr(activities._survivors, "members", members)
     monkeypatch.setattr(activities, "_must_be_safe", safe)
     with pytest.raises(error, match="somebody deleted the record"):
-        await bench.run(activities.remove_member, bench.order(Order, Phase.SNAPSHOTTING))
+        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
 
 
 def before_the_removal(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> EtcdMemberActivities:
@@ -655,7 +659,7 @@ def before_the_removal(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> EtcdMem
     activities = EtcdMemberActivities(bench.tools)
 
     async def members(*_: object) -> list[Member]:
-        return [Member(id=bench.pins.member_id, name=bench.pins.member_name, peer_urls=[])]
+        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
 
     async def sent(*_: object, **__: object) -> None:
         raise AssertionError("a removal was sent")
@@ -684,7 +688,7 @@ async def test_a_removal_sent_before_a_hold_or_by_an_earlier_run_is_no_reason_to
     monkeypatch.setattr(removal, "is_lost", lost)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     with pytest.raises(error):
-        await bench.run(activities.remove_member, bench.order(Order, Phase.SNAPSHOTTING))
+        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
     _, record = await read(bench)
     assert record.furthest is (Phase.DRAINING if is_lost else Phase.REMOVING)
 
@@ -700,7 +704,7 @@ async def test_a_removal_that_was_not_sent_leaves_the_way_back_and_one_that_had_
     activities = EtcdMemberActivities(bench.tools)
 
     async def members(*_: object) -> list[Member]:
-        return [Member(id=bench.pins.member_id, name=bench.pins.member_name, peer_urls=[])]
+        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
 
     async def safe(*_: object) -> None:
         return None
@@ -712,7 +716,7 @@ async def test_a_removal_that_was_not_sent_leaves_the_way_back_and_one_that_had_
     monkeypatch.setattr(activities, "_must_be_safe", safe)
     monkeypatch.setattr(activities._etcd, "run_in_any", run)
     with pytest.raises(error) as caught:
-        await bench.run(activities.remove_member, bench.order(Order, Phase.SNAPSHOTTING))
+        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
     assert type(caught.value) is error
     assert (await read(bench))[1].furthest is Phase.DRAINING
 
@@ -730,7 +734,7 @@ async def test_a_removal_is_sent_once_more_only_into_the_world_of_the_plan(
 
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     with pytest.raises(OutcomeUnknown, match="was restarted"):
-        await bench.run(activities.remove_member, bench.order(Order, Phase.SNAPSHOTTING))
+        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
     assert (await read(bench))[1].furthest is Phase.REMOVING
 
 
@@ -745,7 +749,7 @@ async def test_one_survivor_that_had_no_turn_may_be_asked_again_though_the_other
 
     monkeypatch.setattr(activities._etcd, "run", run)
     with pytest.raises(NotSent):
-        await activities._etcd.run_in_any(bench.pins, ["member", "list"])
+        await activities._etcd.run_in_any(bench.target, ["member", "list"])
     assert not said
 
 
@@ -765,7 +769,7 @@ async def test_a_member_that_somebody_else_has_removed_leaves_no_way_back(
     monkeypatch.setattr(activities._survivors, "members", nobody)
     monkeypatch.setattr(activities._survivors, "alarms", nobody)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
-    removed = await bench.run(activities.remove_member, bench.order(Order, Phase.SNAPSHOTTING))
+    removed = await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
     assert removed.note == "no survivor lists it"
     assert (await read(bench))[1].furthest is Phase.REMOVING
 
@@ -781,13 +785,13 @@ async def test_each_part_of_the_last_look_keeps_the_removal_from_being_sent(
     activities = before_the_removal(bench, monkeypatch)
 
     def look(name: str) -> Callable[..., Awaitable[None]]:
-        async def looked(*_: object, **__: object) -> None:
+        async def preflight_result(*_: object, **__: object) -> None:
             if name == refusing:
                 raise PreconditionFailed(f"{name} refuses")
 
-        return looked
+        return preflight_result
 
     for where, name in zip((etcd_members, activities._survivors), LAST_LOOKS, strict=True):
         monkeypatch.setattr(where, name, look(name))
     with pytest.raises(RemovalDidNotStart, match=f"{refusing} refuses"):
-        await bench.run(activities.remove_member, bench.order(Order, Phase.SNAPSHOTTING))
+        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))

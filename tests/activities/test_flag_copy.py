@@ -11,11 +11,11 @@ from lab.binaries import control_plane_folder
 from lab.control_plane import ControlPlane
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
-from replace_etcd.kubernetes.flag_copy import copy_of
-from replace_etcd.kubernetes.stateful_set import flag_in_pod, flag_of
-from replace_etcd.models.orders import Order
+from replace_etcd.kubernetes.edits.flag_copy import copy_of
+from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import FlagPlace
+from replace_etcd.models.steps import StepInput
 from replace_etcd.record import template_guard
 from replace_etcd.record.by_hand.completion import Completion
 from replace_etcd.record.by_hand.names import names
@@ -36,7 +36,7 @@ FLAG = FlagPlace(
 @pytest.fixture
 async def by_config_map(bench: Bench) -> Bench:
     """A StatefulSet that takes the flag from a ConfigMap of which a tool takes care."""
-    namespace = bench.pins.user_cluster
+    namespace = bench.target.user_cluster
     metadata = {"name": ORIGINAL, "labels": {"app.kubernetes.io/managed-by": "Helm"}}
     data = {STATE: "new", "ETCD_NAME": "new"}
     await bench.cluster.create(CONFIG_MAP, {"metadata": metadata, "data": data}, namespace)
@@ -46,18 +46,18 @@ async def by_config_map(bench: Bench) -> Bench:
         {"op": "replace", "path": "/spec/updateStrategy", "value": {"type": "OnDelete"}},
     ]
     await bench.cluster.patch(STATEFUL_SET, "kube-etcd", namespace, edit)
-    bench.pins = bench.pins.model_copy(update={"flag": FLAG, "update_strategy": {"type": "OnDelete"}})
+    bench.target = bench.target.model_copy(update={"flag": FLAG, "update_strategy": {"type": "OnDelete"}})
     await bench.claim()
     return bench
 
 
 async def config_map(bench: Bench, name: str) -> Object | None:
-    return await bench.cluster.get(CONFIG_MAP, name, bench.pins.user_cluster)
+    return await bench.cluster.get(CONFIG_MAP, name, bench.target.user_cluster)
 
 
 async def restarted_with(bench: Bench, text: str) -> Object:
     """Delete the pod; its successor has what the template names."""
-    namespace = bench.pins.user_cluster
+    namespace = bench.target.user_cluster
     pod = await bench.cluster.wait_for(
         POD, "kube-etcd-0", namespace, lambda found: found is not None, seconds=30
     )
@@ -67,7 +67,7 @@ async def restarted_with(bench: Bench, text: str) -> Object:
         POD,
         "kube-etcd-0",
         namespace,
-        lambda found: found is not None and flag_in_pod(found, bench.pins) == text,
+        lambda found: found is not None and flag_in_pod(found, bench.target) == text,
         seconds=30,
     )
     assert found is not None
@@ -78,30 +78,30 @@ async def test_the_template_names_a_copy_until_the_end(by_config_map: Bench) -> 
     bench, activities = by_config_map, StatefulSetActivities(by_config_map.tools)
     before = await config_map(bench, ORIGINAL)
     for _ in range(2):
-        await bench.run(activities.join_existing_on_delete, bench.order(Order))
-        assert flag_of(await bench.stateful_set(), bench.pins) == COPY
+        await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
+        assert flag_of(await bench.stateful_set(), bench.target) == COPY
     copy = await config_map(bench, COPY)
     assert copy is not None
     assert copy["data"] == {STATE: "existing", "ETCD_NAME": "new"}
     assert "labels" not in copy["metadata"], "Helm would take it for its own"
     await restarted_with(bench, COPY)
-    await bench.run(activities.restore_initial_cluster_state, bench.order(Order))
+    await bench.run(activities.restore_initial_cluster_state, bench.input(StepInput))
     await restarted_with(bench, ORIGINAL)
-    await bench.run(RecordActivities(bench.tools).delete_replacement_record, bench.order(Order))
+    await bench.run(RecordActivities(bench.tools).delete_replacement_record, bench.input(StepInput))
     assert await config_map(bench, COPY) is None
     assert await config_map(bench, ORIGINAL) == before
 
 
 async def test_a_pod_that_is_not_restarted_keeps_the_copy_as_long_as_it_lives(by_config_map: Bench) -> None:
     bench, activities = by_config_map, StatefulSetActivities(by_config_map.tools)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
     await restarted_with(bench, COPY)
-    await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
-    rolling_back = bench.order(Order, Phase.ROLLING_BACK)
+    await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
+    rolling_back = bench.input(StepInput, Phase.ROLLING_BACK)
     await bench.run(RecordActivities(bench.tools).delete_replacement_record, rolling_back)
     assert await config_map(bench, COPY) is not None
     await restarted_with(bench, ORIGINAL)
-    namespace = bench.pins.user_cluster
+    namespace = bench.target.user_cluster
     await bench.cluster.wait_for(CONFIG_MAP, COPY, namespace, lambda found: found is None, seconds=30)
 
 
@@ -112,16 +112,16 @@ async def test_a_copy_that_somebody_deletes_while_a_member_is_missing_is_made_ag
     """Also once the flag is restored: the new member starts with the copy until its own restart."""
     bench = by_config_map
     monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
-    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.order(Order))
+    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
 
-    async def deleted_and_back(order: Order) -> Order:
+    async def deleted_and_back(input: StepInput) -> StepInput:
         async with (
-            fenced(bench.tools, order) as attempt,
-            guarded_edit(bench.tools, attempt, bench.pins, flag=flag),
+            fenced(bench.tools, input) as attempt,
+            guarded_edit(bench.tools, attempt, bench.target, flag=flag),
         ):
             found = await config_map(bench, COPY)
             assert found is not None
-            uid, namespace = found["metadata"]["uid"], bench.pins.user_cluster
+            uid, namespace = found["metadata"]["uid"], bench.target.user_cluster
             await bench.cluster.delete(CONFIG_MAP, COPY, namespace, uid=uid)
             await bench.cluster.wait_for(
                 CONFIG_MAP,
@@ -130,9 +130,9 @@ async def test_a_copy_that_somebody_deletes_while_a_member_is_missing_is_made_ag
                 lambda found: found is not None and found["metadata"]["uid"] != uid,
                 seconds=30,
             )
-        return order
+        return input
 
-    await bench.run(deleted_and_back, bench.order(Order, Phase.REMOVING))  # type: ignore[type-var]
+    await bench.run(deleted_and_back, bench.input(StepInput, Phase.REMOVING))  # type: ignore[type-var]
 
 
 async def test_an_object_with_the_name_of_the_copy_that_is_not_ours_is_left_alone(
@@ -140,11 +140,11 @@ async def test_an_object_with_the_name_of_the_copy_that_is_not_ours_is_left_alon
 ) -> None:
     bench = by_config_map
     other = {"metadata": {"name": COPY}, "data": {"a": "b"}}
-    await bench.cluster.create(CONFIG_MAP, other, bench.pins.user_cluster)
+    await bench.cluster.create(CONFIG_MAP, other, bench.target.user_cluster)
     with pytest.raises(PreconditionFailed, match="is no copy of etcd-options"):
-        await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.order(Order))
-    assert flag_of(await bench.stateful_set(), bench.pins) == ORIGINAL
-    await bench.run(RecordActivities(bench.tools).delete_replacement_record, bench.order(Order))
+        await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
+    assert flag_of(await bench.stateful_set(), bench.target) == ORIGINAL
+    await bench.run(RecordActivities(bench.tools).delete_replacement_record, bench.input(StepInput))
     found = await config_map(bench, COPY)
     assert found is not None
     assert found["data"] == {"a": "b"}
@@ -156,15 +156,19 @@ async def test_a_person_makes_the_same_copy(
     by_config_map: Bench, control_plane: ControlPlane, key: str
 ) -> None:
     """By the commands of the record, if somebody has deleted it; they also tell with which one a pod has started."""
-    bench, namespace = by_config_map, by_config_map.pins.user_cluster
+    bench, namespace = by_config_map, by_config_map.target.user_cluster
     file = 'name: \'a\'\n# "quoted" & <odd> 100%\ninitial-cluster-state: "new"\n'
     more: Patch = [{"op": "add", "path": "/data/etcd.yaml", "value": file}]
     original = await bench.cluster.patch(CONFIG_MAP, ORIGINAL, namespace, more)
     flag = FLAG.model_copy(update={"pointer": f"{FLAG.path}#{key}"})
-    bench.pins = bench.pins.model_copy(update={"flag": flag})
-    steps = Completion(record(pins=bench.pins), bench.pins, SETTINGS)
+    bench.target = bench.target.model_copy(update={"flag": flag})
+    steps = Completion(record(target=bench.target), bench.target, SETTINGS)
     await restarted_with(bench, ORIGINAL)
-    script = [*names(steps.record, bench.pins, SETTINGS).commands, *steps.make_copy(), "flag_in kube-etcd-0"]
+    script = [
+        *names(steps.record, bench.target, SETTINGS).commands,
+        *steps.make_copy(),
+        "flag_in kube-etcd-0",
+    ]
     process = await asyncio.create_subprocess_exec(
         *("sh", "-ec", "\n".join(script)),
         stdout=asyncio.subprocess.PIPE,
@@ -177,7 +181,7 @@ async def test_a_person_makes_the_same_copy(
     output, _ = await asyncio.wait_for(process.communicate(), 60)
     made = await config_map(bench, COPY)
     assert made is not None
-    wanted = copy_of(original, bench.pins)
+    wanted = copy_of(original, bench.target)
     assert made["data"] == wanted["data"]
     assert made["data"][key] != original["data"][key]
     assert made["metadata"]["ownerReferences"] == wanted["metadata"]["ownerReferences"]

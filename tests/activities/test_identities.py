@@ -17,9 +17,9 @@ from aiohttp.test_utils import RawTestServer
 from kubernetes.aio.config import incluster_config
 
 from replace_etcd.errors import NotStarted, OutcomeUnknown, Unauthenticated, Unreachable
-from replace_etcd.kubernetes import admin_access, credentials
-from replace_etcd.kubernetes.admin_cluster import ConfigException, connect
-from replace_etcd.kubernetes.kubeconfig import read_kubeconfig
+from replace_etcd.kubernetes.client import admin_access, credentials
+from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
+from replace_etcd.kubernetes.client.kubeconfig import read_kubeconfig
 
 NAME = "kube.proxy.example"  # in the certificate only
 PLUGIN = """#!/bin/sh

@@ -15,12 +15,19 @@ from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
 from replace_etcd.cluster import CONFIG_MAP, PDB, AdminCluster, Object
 from replace_etcd.errors import LockLost
-from replace_etcd.models.orders import Fence, Order, UncordonOrder
+from replace_etcd.models.janitor import (
+    JanitorAction,
+    ProtectInput,
+    Restored,
+    Search,
+    TakenOver,
+    TakeOverInput,
+)
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.record import TAKEN_BY_HAND
-from replace_etcd.models.restoring import ProtectOrder, Restored, Search, TakenOver, TakeOverOrder, Verdict
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import Fence, StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain
@@ -39,7 +46,7 @@ R = TypeVar("R")
 
 
 def manifest(bench: Bench) -> Object:
-    metadata = {"name": "kube-etcd-pdb", "namespace": bench.pins.user_cluster}
+    metadata = {"name": "kube-etcd-pdb", "namespace": bench.target.user_cluster}
     spec = {"minAvailable": 2, "selector": {"matchLabels": {"app": "kube-etcd"}}}
     return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata, "spec": spec}
 
@@ -52,7 +59,7 @@ class Janitor:
         self.tools = tools or bench.tools
         self.steps = JanitorActivities(self.tools)
         self.run_id = uuid.uuid4().hex
-        self.workflow_id = f"restore-etcd.{bench.pins.user_cluster}"
+        self.workflow_id = f"restore-etcd.{bench.target.user_cluster}"
 
     def fence(self, generation: int = 0, phase: Phase = Phase.ROLLING_BACK) -> Fence:
         return Fence(
@@ -64,30 +71,30 @@ class Janitor:
             previous_run_ids=[self.bench.run_id],
         )
 
-    def order(self, **fields: Any) -> TakeOverOrder:
-        cluster = self.bench.pins.user_cluster
+    def input(self, **fields: Any) -> TakeOverInput:
+        cluster = self.bench.target.user_cluster
         given = {"user_cluster": cluster, "fence": self.fence(), "from_first_run": self.bench.run_id}
-        return TakeOverOrder(**(given | fields))
+        return TakeOverInput(**(given | fields))
 
     async def take_over(self, **fields: Any) -> TakenOver:
-        return await self.run(self.steps.take_over_record, self.order(**fields))
+        return await self.run(self.steps.take_over_record, self.input(**fields))
 
     async def judge(self) -> Restored:
         found = await self.run(
-            self.steps.find_interrupted_replacements, Search(user_cluster=self.bench.pins.user_cluster)
+            self.steps.find_interrupted_replacements, Search(user_cluster=self.bench.target.user_cluster)
         )
         (record,) = found.records
         return record
 
     async def protect(self) -> str:
-        order = ProtectOrder(user_cluster=self.bench.pins.user_cluster, why="a test")
-        done = await self.run(self.steps.protect_stuck_replacement, order)
+        input = ProtectInput(user_cluster=self.bench.target.user_cluster, why="a test")
+        done = await self.run(self.steps.protect_stuck_replacement, input)
         return str(done.note)
 
-    async def run(self, activity: Callable[[I], Awaitable[R]], order: I) -> R:
+    async def run(self, activity: Callable[[I], Awaitable[R]], input: I) -> R:
         environment = ActivityEnvironment()
         environment.info = replace(environment.info, workflow_id=self.workflow_id)
-        done: R = await asyncio.wait_for(environment.run(activity, order), 60)
+        done: R = await asyncio.wait_for(environment.run(activity, input), 60)
         return done
 
 
@@ -95,7 +102,7 @@ class Janitor:
 async def interrupted(bench: Bench) -> Bench:
     """A replacement that has claimed its record and cordoned the node, and whose run is closed."""
     await bench.claim()
-    await bench.run(NodeActivities(bench.tools).cordon_node, bench.order(Order, Phase.DRAINING))
+    await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
     await write(bench, backup=Backup(manifest=manifest(bench)))
     bench.runs.states[bench.run_id] = Chain.CLOSED
     return bench
@@ -123,14 +130,14 @@ async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
 @pytest.mark.parametrize(
     ("chain", "verdict"),
     [
-        (Chain.CLOSED, Verdict.INTERRUPTED),
-        (Chain.RUNNING, Verdict.RUNNING),
-        (Chain.SUCCEEDED_BY, Verdict.SUCCEEDED),
-        (Chain.UNKNOWN, Verdict.UNKNOWN),
+        (Chain.CLOSED, JanitorAction.INTERRUPTED),
+        (Chain.RUNNING, JanitorAction.RUNNING),
+        (Chain.SUCCEEDED_BY, JanitorAction.SUCCEEDED),
+        (Chain.UNKNOWN, JanitorAction.UNKNOWN),
     ],
 )
 async def test_the_verdict_is_what_its_temporal_says(
-    interrupted: Bench, chain: Chain, verdict: Verdict
+    interrupted: Bench, chain: Chain, verdict: JanitorAction
 ) -> None:
     interrupted.runs.states[interrupted.run_id] = chain
     found = await Janitor(interrupted).judge()
@@ -143,7 +150,7 @@ async def test_an_earlier_run_of_its_own_id_is_closed(interrupted: Bench) -> Non
     interrupted.runs.states[interrupted.run_id] = Chain.SUCCEEDED_BY
     janitor = Janitor(interrupted)
     await write(interrupted, workflow_id=janitor.workflow_id)
-    assert (await janitor.judge()).verdict is Verdict.INTERRUPTED
+    assert (await janitor.judge()).verdict is JanitorAction.INTERRUPTED
     await janitor.take_over()
 
 
@@ -152,17 +159,17 @@ async def test_what_the_run_before_a_reset_has_taken_is_gone_on_with(interrupted
     janitor = Janitor(interrupted)
     await janitor.take_over()
     interrupted.runs.states[janitor.fence().first_run_id] = Chain.RUNNING
-    assert (await janitor.judge()).verdict is Verdict.INTERRUPTED
-    assert (await janitor.take_over()).pins == interrupted.pins
+    assert (await janitor.judge()).verdict is JanitorAction.INTERRUPTED
+    assert (await janitor.take_over()).target == interrupted.target
     janitor.workflow_id = "a-sweep"
-    assert (await janitor.judge()).verdict is Verdict.RUNNING
+    assert (await janitor.judge()).verdict is JanitorAction.RUNNING
 
 
 async def test_a_record_with_an_outcome_is_left_to_the_next_start(interrupted: Bench) -> None:
     await write(interrupted, outcome=Outcome.LEFT_INCOMPLETE, reason="abandoned")
     janitor = Janitor(interrupted)
     found = await janitor.judge()
-    assert (found.verdict, found.reason) == (Verdict.CONCLUDED, "abandoned")
+    assert (found.verdict, found.reason) == (JanitorAction.CONCLUDED, "abandoned")
     with pytest.raises(LockLost, match="has an outcome"):
         await janitor.take_over()
 
@@ -179,7 +186,7 @@ async def test_a_person_may_have_put_back_what_has_an_outcome(interrupted: Bench
     interrupted.runs.states[janitor.run_id] = Chain.CLOSED
     janitor.workflow_id = "a-sweep"
     found = await janitor.judge()
-    assert found.verdict is Verdict.INTERRUPTED, "one that ends on the way is gone on with"
+    assert found.verdict is JanitorAction.INTERRUPTED, "one that ends on the way is gone on with"
     assert (found.first_run_id, found.run_id) == (janitor.run_id, interrupted.run_id), "as the audit knows it"
 
 
@@ -188,7 +195,7 @@ async def test_a_record_that_a_person_has_taken_is_left_alone(interrupted: Bench
     data = config_map["data"] | {TAKEN_BY_HAND: "ann"}
     await interrupted.cluster.replace(CONFIG_MAP, config_map | {"data": data})
     janitor = Janitor(interrupted)
-    assert (await janitor.judge()).verdict is Verdict.BY_HAND
+    assert (await janitor.judge()).verdict is JanitorAction.BY_HAND
     with pytest.raises(LockLost, match="ann"):
         await janitor.take_over(by_hand="because")
 
@@ -199,20 +206,20 @@ async def test_what_cannot_be_read_does_not_keep_the_others_from_being_found(
 ) -> None:
     config_map, _ = await read(interrupted)
     await interrupted.cluster.replace(CONFIG_MAP, config_map | {"data": data})
-    assert (await Janitor(interrupted).judge()).verdict is Verdict.UNREADABLE
+    assert (await Janitor(interrupted).judge()).verdict is JanitorAction.UNREADABLE
 
 
 async def test_every_record_of_the_admin_cluster_is_found(interrupted: Bench) -> None:
     other = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "another"}, "data": {}}
-    await interrupted.cluster.create(CONFIG_MAP, other, interrupted.pins.user_cluster)
+    await interrupted.cluster.create(CONFIG_MAP, other, interrupted.target.user_cluster)
     janitor = Janitor(interrupted)
     found = await janitor.run(janitor.steps.find_interrupted_replacements, Search())
     names = [record.user_cluster for record in found.records]
-    assert names.count(interrupted.pins.user_cluster) == 1
+    assert names.count(interrupted.target.user_cluster) == 1
 
 
 async def test_with_the_user_clusters_named_no_right_on_others_is_needed(interrupted: Bench) -> None:
-    named = [interrupted.pins.user_cluster, "without-a-record"]
+    named = [interrupted.target.user_cluster, "without-a-record"]
     settings = SETTINGS.model_copy(update={"namespaces": named})
     tools = Toolbox(interrupted.cluster, settings, interrupted.tools.temporal, interrupted.runs)
     janitor = Janitor(interrupted, tools)
@@ -226,11 +233,11 @@ async def test_the_next_run_may_act_and_the_old_one_may_not(interrupted: Bench) 
     taken = await janitor.take_over()
     assert (taken.furthest, taken.previous_run_ids) == (Phase.DRAINING, [interrupted.run_id])
     assert taken.backup == Backup(manifest=manifest(interrupted))
-    assert taken.pins == interrupted.pins
+    assert taken.target == interrupted.target
     with pytest.raises(LockLost):
-        await interrupted.run(node.uncordon_node, interrupted.order(UncordonOrder, Phase.ROLLING_BACK))
+        await interrupted.run(node.uncordon_node, interrupted.input(UncordonInput, Phase.ROLLING_BACK))
     assert await is_cordoned(interrupted)
-    await interrupted.run(node.uncordon_node, UncordonOrder(pins=taken.pins, fence=janitor.fence(1)))
+    await interrupted.run(node.uncordon_node, UncordonInput(target=taken.target, fence=janitor.fence(1)))
     assert not await is_cordoned(interrupted)
 
 
@@ -293,7 +300,7 @@ async def test_it_waits_until_the_last_attempt_of_the_old_run_can_act_no_more(in
 
 
 async def test_an_attempt_that_wakes_up_late_finds_that_it_lost_the_record(interrupted: Bench) -> None:
-    sleeper = Attempt(interrupted.tools, interrupted.order(Order, Phase.DRAINING))
+    sleeper = Attempt(interrupted.tools, interrupted.input(StepInput, Phase.DRAINING))
 
     async def sleep_and_wake() -> None:
         await sleeper.begin()
@@ -326,7 +333,7 @@ async def test_a_record_that_was_lost_and_written_again_gets_its_backup_from_the
     strict = wanted["spec"] | {"maxUnavailable": 0}
     del strict["minAvailable"]
     temporary = wanted | {"metadata": wanted["metadata"] | {"annotations": annotations}, "spec": strict}
-    await interrupted.cluster.create(PDB, temporary, interrupted.pins.user_cluster)
+    await interrupted.cluster.create(PDB, temporary, interrupted.target.user_cluster)
     await write(interrupted, backup=None)
     taken = await Janitor(interrupted).take_over()
     assert taken.backup.manifest is not None
@@ -341,26 +348,26 @@ class TestStuck:
         interrupted.runs.states[interrupted.run_id] = chain
         await write(interrupted, updated_at=now() - LONG_AGO)
         found = await Janitor(interrupted).judge()
-        assert found.verdict is Verdict.STUCK
+        assert found.verdict is JanitorAction.STUCK
         assert "no progress in phase draining for 2880 minutes" in found.reason
 
     async def test_one_that_holds_waits_for_people(self, interrupted: Bench) -> None:
         interrupted.runs.states[interrupted.run_id] = Chain.RUNNING
         await write(interrupted, updated_at=now() - LONG_AGO, phase=Phase.HELD)
-        assert (await Janitor(interrupted).judge()).verdict is Verdict.RUNNING
+        assert (await Janitor(interrupted).judge()).verdict is JanitorAction.RUNNING
 
     async def test_one_that_was_interrupted_long_ago_is_restored_all_the_same(
         self, interrupted: Bench
     ) -> None:
         await write(interrupted, updated_at=now() - LONG_AGO)
-        assert (await Janitor(interrupted).judge()).verdict is Verdict.INTERRUPTED
+        assert (await Janitor(interrupted).judge()).verdict is JanitorAction.INTERRUPTED
 
     async def test_it_gets_a_budget_where_there_is_none(
         self, interrupted: Bench, caplog: pytest.LogCaptureFixture
     ) -> None:
         before = await read(interrupted)
         assert await Janitor(interrupted).protect() == "PodDisruptionBudget kube-etcd-pdb was created again"
-        budget = await interrupted.cluster.get(PDB, "kube-etcd-pdb", interrupted.pins.user_cluster)
+        budget = await interrupted.cluster.get(PDB, "kube-etcd-pdb", interrupted.target.user_cluster)
         assert budget is not None
         assert budget["spec"] == manifest(interrupted)["spec"]
         assert await read(interrupted) == before, "the record is not taken, and not even touched"
@@ -368,9 +375,9 @@ class TestStuck:
 
     async def test_a_budget_that_stands_is_left_as_it_is(self, interrupted: Bench) -> None:
         other = manifest(interrupted) | {"spec": {"maxUnavailable": 0, "selector": {}}}
-        await interrupted.cluster.create(PDB, other, interrupted.pins.user_cluster)
+        await interrupted.cluster.create(PDB, other, interrupted.target.user_cluster)
         assert await Janitor(interrupted).protect() == "PodDisruptionBudget kube-etcd-pdb exists"
-        budget = await interrupted.cluster.get(PDB, "kube-etcd-pdb", interrupted.pins.user_cluster)
+        budget = await interrupted.cluster.get(PDB, "kube-etcd-pdb", interrupted.target.user_cluster)
         assert budget is not None
         assert budget["spec"]["maxUnavailable"] == 0
 

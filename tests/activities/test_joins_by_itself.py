@@ -17,10 +17,10 @@ from replace_etcd.errors import NotYet, RemovalDidNotStart
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.pod_template import nothing_to_edit
-from replace_etcd.models.orders import NewMemberOrder, Order, PdbOrder
+from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
+from replace_etcd.models.steps import BudgetInput, NewMemberInput, StepInput
 from tests.support import stored_record
 from tests.support.activity_bench import Bench
 
@@ -37,7 +37,7 @@ def added(member_id: str, name: str = "") -> list[Member]:
 async def image(bench: Bench) -> Bench:
     spec = (await bench.stateful_set())["spec"]["template"]["spec"]
     flag = nothing_to_edit(spec, "kube-etcd")
-    bench.pins = bench.pins.model_copy(
+    bench.target = bench.target.model_copy(
         update={"flag": flag, "joins_by_itself": True, "join_as_learner": False}
     )
     await bench.claim()
@@ -58,12 +58,12 @@ def lists(monkeypatch: pytest.MonkeyPatch, *answers: list[Member]) -> None:
 async def test_only_the_strategy_is_edited_and_restored(image: Bench) -> None:
     before = (await image.stateful_set())["spec"]
     template, restart = StatefulSetActivities(image.tools), RestartActivities(image.tools)
-    await image.run(template.join_existing_on_delete, image.order(Order))
+    await image.run(template.join_existing_on_delete, image.input(StepInput))
     assert (await image.stateful_set())["spec"] == before | {"updateStrategy": {"type": "OnDelete"}}
-    await image.run(template.restore_initial_cluster_state, image.order(Order))
-    done = await image.run(restart.restart_replaced_pod, image.order(NewMemberOrder, new_member_id="d4"))
+    await image.run(template.restore_initial_cluster_state, image.input(StepInput))
+    done = await image.run(restart.restart_replaced_pod, image.input(NewMemberInput, new_member_id="d4"))
     assert "nothing to restart" in done.note
-    await image.run(template.restore_update_strategy, image.order(Order))
+    await image.run(template.restore_update_strategy, image.input(StepInput))
     assert (await image.stateful_set())["spec"] == before
 
 
@@ -73,17 +73,17 @@ async def test_what_a_controller_would_reset_is_not_written(image: Bench) -> Non
     manifest = {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
-        "metadata": {"name": image.pins.pdb},
+        "metadata": {"name": image.target.pdb},
     }
     made = await image.cluster.create(
-        PDB, manifest | {"spec": {"minAvailable": 2, "selector": selector}}, image.pins.user_cluster
+        PDB, manifest | {"spec": {"minAvailable": 2, "selector": selector}}, image.target.user_cluster
     )
     update = {"is_reconciled": True, "pdb_uid": made["metadata"]["uid"]}
-    image.pins = image.pins.model_copy(update=update)
+    image.target = image.target.model_copy(update=update)
     template, budget = StatefulSetActivities(image.tools), PodDisruptionBudgetActivities(image.tools)
 
     async def generations() -> list[int]:
-        found = await image.cluster.get(PDB, image.pins.pdb, image.pins.user_cluster)
+        found = await image.cluster.get(PDB, image.target.pdb, image.target.user_cluster)
         assert found is not None
         return [each["metadata"]["generation"] for each in (await image.stateful_set(), found)]
 
@@ -91,15 +91,15 @@ async def test_what_a_controller_would_reset_is_not_written(image: Bench) -> Non
         return bool(((found or {}).get("status") or {}).get("desiredHealthy"))
 
     before = await generations()
-    await image.cluster.wait_for(PDB, image.pins.pdb, image.pins.user_cluster, counted, seconds=20)
-    backed_up = await image.run(budget.back_up_pod_disruption_budget, image.order(Order))
-    await image.run(template.join_existing_on_delete, image.order(Order))
-    await image.run(budget.protect_survivors, image.order(PdbOrder, backup=backed_up.backup))
-    await image.run(template.restore_initial_cluster_state, image.order(Order, Phase.RESTORING))
+    await image.cluster.wait_for(PDB, image.target.pdb, image.target.user_cluster, counted, seconds=20)
+    backed_up = await image.run(budget.back_up_pod_disruption_budget, image.input(StepInput))
+    await image.run(template.join_existing_on_delete, image.input(StepInput))
+    await image.run(budget.protect_survivors, image.input(BudgetInput, backup=backed_up.backup))
+    await image.run(template.restore_initial_cluster_state, image.input(StepInput, Phase.RESTORING))
     for restore in (template.restore_update_strategy, template.restore_flag_and_strategy):
-        assert (await image.run(restore, image.order(Order, Phase.RESTORING))).left == []
-    order = image.order(PdbOrder, Phase.REJOINING, backup=backed_up.backup)
-    assert (await image.run(budget.restore_pod_disruption_budget, order)).left == []
+        assert (await image.run(restore, image.input(StepInput, Phase.RESTORING))).left == []
+    input = image.input(BudgetInput, Phase.REJOINING, backup=backed_up.backup)
+    assert (await image.run(budget.restore_pod_disruption_budget, input)).left == []
     assert await generations() == before
 
 
@@ -107,10 +107,10 @@ async def test_the_pod_may_start_and_is_waited_for_until_its_id_is_final(
     image: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An init container that fails after it has added the member removes that, and adds another one."""
-    await image.run(NodeActivities(image.tools).cordon_node, image.order(Order))
+    await image.run(NodeActivities(image.tools).cordon_node, image.input(StepInput))
     lists(monkeypatch, SURVIVORS, added("d4"), added("e5"), added("e5", "kube-etcd-1"))
     members = EtcdMemberActivities(image.tools)
-    done = await image.run(members.add_member, image.order(Order, Phase.ADDING))
+    done = await image.run(members.add_member, image.input(StepInput, Phase.ADDING))
     assert done.member_id == "e5"
     assert not await stored_record.is_cordoned(image)
     assert (await stored_record.read(image))[1].new_member_id == "e5"
@@ -122,7 +122,7 @@ async def test_an_image_that_adds_nobody_is_asked_about_again(
     monkeypatch.setattr(joining, "IMAGE_SECONDS", 0)
     lists(monkeypatch, SURVIVORS)
     with pytest.raises(NotYet, match="kube-etcd-1 to join by itself"):
-        await image.run(EtcdMemberActivities(image.tools).add_member, image.order(Order, Phase.ADDING))
+        await image.run(EtcdMemberActivities(image.tools).add_member, image.input(StepInput, Phase.ADDING))
 
 
 async def test_a_member_that_the_image_has_replaced_already_is_left_alone(
@@ -131,5 +131,7 @@ async def test_a_member_that_the_image_has_replaced_already_is_left_alone(
     """That happens between the last check and the eviction; everything goes back, and the pod goes on."""
     lists(monkeypatch, added("d4"))
     with pytest.raises(RemovalDidNotStart, match="the image has replaced its member by itself: member d4"):
-        await image.run(EtcdMemberActivities(image.tools).remove_member, image.order(Order, Phase.DRAINING))
+        await image.run(
+            EtcdMemberActivities(image.tools).remove_member, image.input(StepInput, Phase.DRAINING)
+        )
     assert (await stored_record.read(image))[1].furthest is Phase.DRAINING

@@ -15,11 +15,11 @@ from lab.kubeconfig import Access, read_kubeconfig
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.access import enough_answer
-from replace_etcd.preflight.rights import Right
+from replace_etcd.preflight.credentials.etcd_access import enough_answer
+from replace_etcd.preflight.credentials.rights import Right
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_bench import IDENTITY, SETTINGS, ScriptedRuns

@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Callable
 
 from replace_etcd.cluster import AdminCluster
-from replace_etcd.kubernetes.config_maps import read_config_maps
-from replace_etcd.kubernetes.flag_in_config_map import copy_name
-from replace_etcd.kubernetes.variables import Variables, variables_of
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
+from replace_etcd.kubernetes.shapes.variables import Variables, variables_of
 from replace_etcd.models.plan import Check, FlagPlace, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.rights import (
+from replace_etcd.preflight.credentials.rights import (
     check_rights,
     copy_rights,
     event_rights,

@@ -4,19 +4,19 @@ import pytest
 
 from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.etcd import removal
-from replace_etcd.models.orders import Order
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
+from replace_etcd.models.steps import StepInput
 from tests.support.activity_bench import Bench
 from tests.support.stored_record import read, write
 
 
-@pytest.mark.parametrize("in_its_turn", [False, True])
+@pytest.mark.parametrize("follows_earlier_removal", [False, True])
 @pytest.mark.parametrize("furthest", [Phase.REMOVING, Phase.REJOINING])
 async def test_one_that_is_lost_leaves_the_phase_before_it(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, *, in_its_turn: bool, furthest: Phase
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, *, follows_earlier_removal: bool, furthest: Phase
 ) -> None:
-    bench.pins = bench.pins.model_copy(update={"in_its_turn": in_its_turn})
+    bench.target = bench.target.model_copy(update={"follows_earlier_removal": follows_earlier_removal})
     await bench.claim()
     await write(bench, furthest=furthest)  # if it is past the removal, an earlier run has written it
 
@@ -24,14 +24,14 @@ async def test_one_that_is_lost_leaves_the_phase_before_it(
         return True
 
     async def listed(*_: object) -> list[Member]:
-        return [Member(id=bench.pins.member_id, name=bench.pins.member_name, peer_urls=[])]
+        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
 
     members = EtcdMemberActivities(bench.tools)
     monkeypatch.setattr(removal, "is_lost", is_lost)
     monkeypatch.setattr(members._survivors, "members", listed)
-    settled = await bench.run(members.settle_removal, bench.order(Order, Phase.REMOVING))
+    settled = await bench.run(members.settle_removal, bench.input(StepInput, Phase.REMOVING))
     _, record = await read(bench)
-    if in_its_turn:
+    if follows_earlier_removal:
         assert (settled.only_an_earlier_one, settled.may_be_sent, settled.is_removed) == (True, True, False)
         assert record.furthest is Phase.REJOINING
     else:

@@ -16,7 +16,7 @@ from aiohttp.test_utils import RawTestServer
 
 from lab.control_plane import ControlPlane
 from replace_etcd.errors import OutcomeUnknown, Unreachable
-from replace_etcd.kubernetes.admin_cluster import ConfigException, connect
+from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from tests.support.exec_node import node
 from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import Kubectl

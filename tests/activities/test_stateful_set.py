@@ -10,11 +10,11 @@ from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
 from replace_etcd.cluster import POD, SERVICE, STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden, LockLost, PreconditionFailed
-from replace_etcd.kubernetes.headless_service import must_name_all_pods
-from replace_etcd.kubernetes.pod_template import template_digest
-from replace_etcd.kubernetes.stateful_set import flag_in_pod, flag_of, must_be_edited
-from replace_etcd.models.orders import Order
+from replace_etcd.kubernetes.edits.headless_service import must_name_all_pods
+from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, must_be_edited
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.steps import StepInput
 from tests.support.activity_bench import SETTINGS, Bench, without_services
 from tests.support.lab.world import World
 
@@ -23,24 +23,24 @@ NEW, EXISTING = "--initial-cluster-state=new", "--initial-cluster-state=existing
 
 async def state(bench: Bench) -> tuple[str | None, object]:
     found = await bench.stateful_set()
-    return flag_of(found, bench.pins), found["spec"]["updateStrategy"]
+    return flag_of(found, bench.target), found["spec"]["updateStrategy"]
 
 
 async def edit(bench: Bench, path: str, value: object) -> None:
     """Somebody else's edit."""
     operation = {"op": "replace", "path": path, "value": value}
-    await bench.cluster.patch(STATEFUL_SET, "kube-etcd", bench.pins.user_cluster, [operation])
+    await bench.cluster.patch(STATEFUL_SET, "kube-etcd", bench.target.user_cluster, [operation])
 
 
 async def test_both_change_and_each_step_can_be_repeated(bench: Bench) -> None:
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
     for _ in range(2):
-        await bench.run(activities.join_existing_on_delete, bench.order(Order))
+        await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
         assert await state(bench) == (EXISTING, {"type": "OnDelete"})
-    await must_be_edited(bench.tools, bench.pins)
+    await must_be_edited(bench.tools, bench.target)
     for _ in range(2):
-        await bench.run(activities.restore_initial_cluster_state, bench.order(Order))
+        await bench.run(activities.restore_initial_cluster_state, bench.input(StepInput))
         assert await state(bench) == (NEW, {"type": "OnDelete"})
 
 
@@ -51,26 +51,28 @@ async def test_the_service_names_new_pods_until_the_strategy_is_back(
     """Otherwise the others would never find a member whose readiness probe asks whether it is in sync."""
     metadata = {"name": "peers"} | ({"annotations": annotations} if annotations else {})
     spec = {"clusterIP": "None", "selector": {"app": "kube-etcd"}, "ports": [{"port": 2380}]}
-    made = await bench.cluster.create(SERVICE, {"metadata": metadata, "spec": spec}, bench.pins.user_cluster)
-    bench.pins = bench.pins.model_copy(update={"service_to_widen": "peers"})
+    made = await bench.cluster.create(
+        SERVICE, {"metadata": metadata, "spec": spec}, bench.target.user_cluster
+    )
+    bench.target = bench.target.model_copy(update={"service_to_widen": "peers"})
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
 
     async def service() -> Object:
-        found = await bench.cluster.get(SERVICE, "peers", bench.pins.user_cluster)
+        found = await bench.cluster.get(SERVICE, "peers", bench.target.user_cluster)
         assert found is not None
         return found
 
     for restore in (activities.restore_update_strategy, activities.restore_flag_and_strategy):
         with pytest.raises(PreconditionFailed, match="somebody reverted Service peers"):
-            await must_name_all_pods(bench.tools, bench.pins)
+            await must_name_all_pods(bench.tools, bench.target)
         for _ in range(2):
-            await bench.run(activities.join_existing_on_delete, bench.order(Order))
+            await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
             assert (await service())["spec"]["publishNotReadyAddresses"] is True
-        await must_name_all_pods(bench.tools, bench.pins)
-        await bench.run(activities.restore_initial_cluster_state, bench.order(Order))
+        await must_name_all_pods(bench.tools, bench.target)
+        await bench.run(activities.restore_initial_cluster_state, bench.input(StepInput))
         for _ in range(2):
-            await bench.run(restore, bench.order(Order))
+            await bench.run(restore, bench.input(StepInput))
             found = await service()
             assert found["spec"] == made["spec"]
             assert (found["metadata"].get("annotations") or None) == annotations
@@ -78,28 +80,28 @@ async def test_the_service_names_new_pods_until_the_strategy_is_back(
 
 async def test_a_service_that_may_not_be_changed_holds_up_no_way_back(bench: Bench) -> None:
     await bench.claim()
-    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.order(Order))
-    bench.pins = bench.pins.model_copy(update={"service_to_widen": "peers"})
+    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
+    bench.target = bench.target.model_copy(update={"service_to_widen": "peers"})
     activities = StatefulSetActivities(without_services(bench.tools))
     with pytest.raises(Forbidden):  # before the removal there is a way back
-        await bench.run(activities.join_existing_on_delete, bench.order(Order))
-    done = await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+        await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
+    done = await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert await state(bench) == (NEW, {"type": "RollingUpdate"})
     assert done.left[0].startswith("Service peers still names pods that are not Ready (403 Forbidden")
-    bench.pins = bench.pins.model_copy(update={"is_removed": True})
-    await bench.run(activities.join_existing_on_delete, bench.order(Order, Phase.ADDING))
+    bench.target = bench.target.model_copy(update={"is_removed": True})
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput, Phase.ADDING))
     assert await state(bench) == (EXISTING, {"type": "OnDelete"})
 
 
 async def test_a_late_change_of_the_service_finds_another_version(bench: Bench) -> None:
     spec = {"clusterIP": "None", "selector": {"app": "kube-etcd"}, "ports": [{"port": 2380}]}
     manifest = {"metadata": {"name": "late"}, "spec": spec}
-    before = await bench.cluster.create(SERVICE, manifest, bench.pins.user_cluster)
-    bench.pins = bench.pins.model_copy(update={"service_to_widen": "late"})
+    before = await bench.cluster.create(SERVICE, manifest, bench.target.user_cluster)
+    bench.target = bench.target.model_copy(update={"service_to_widen": "late"})
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
-    await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
-    after = await bench.cluster.get(SERVICE, "late", bench.pins.user_cluster)
+    await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
+    after = await bench.cluster.get(SERVICE, "late", bench.target.user_cluster)
     assert after is not None
     assert after["metadata"]["resourceVersion"] != before["metadata"]["resourceVersion"]
     assert (after["spec"], after["metadata"].get("annotations") or {}) == (before["spec"], {})
@@ -114,7 +116,7 @@ async def test_one_of_the_two_may_be_there_from_a_runbook_half_done(
 ) -> None:
     await bench.claim()
     await edit(bench, path, value)
-    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.order(Order))
+    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
     assert await state(bench) == (EXISTING, {"type": "OnDelete"})
 
 
@@ -122,10 +124,10 @@ async def test_the_edit_is_found_after_the_settings_have_changed(bench: Bench) -
     """Otherwise the StatefulSet looks deleted, and keeps `existing` and `OnDelete` for ever."""
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
     renamed = SETTINGS.model_copy(update={"stateful_set": "another"})
     activities = StatefulSetActivities(replace(bench.tools, settings=renamed))
-    await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert await state(bench) == (NEW, {"type": "RollingUpdate"})
 
 
@@ -133,25 +135,25 @@ async def test_a_strategy_without_rolling_update_stays_without_it(bench: Bench) 
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
     assert (await state(bench))[1] == {"type": "RollingUpdate"}
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
-    await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
+    await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert await state(bench) == (NEW, {"type": "RollingUpdate"})
 
 
 async def test_an_edit_that_somebody_reverts_is_noticed(bench: Bench) -> None:
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
     await edit(bench, "/spec/updateStrategy", {"type": "RollingUpdate"})
     with pytest.raises(PreconditionFailed, match="reverted"):
-        await must_be_edited(bench.tools, bench.pins)
+        await must_be_edited(bench.tools, bench.target)
 
 
 async def test_a_template_that_is_not_the_one_of_the_plan_is_not_touched(bench: Bench) -> None:
     await bench.claim()
     await edit(bench, "/spec/template/spec/containers/0/args/1", "--initial-cluster-state=other")
     with pytest.raises(PreconditionFailed, match="somebody else"):
-        await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.order(Order))
+        await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
     assert (await state(bench))[1] == {"type": "RollingUpdate"}
 
 
@@ -159,9 +161,9 @@ async def test_the_compensation_moves_the_version_even_where_nothing_was_changed
     """A late first patch tests the resourceVersion: so it must not be the one that the patch has read."""
     await bench.claim()
     before = await bench.stateful_set()
-    late = bench.order(Order)
+    late = bench.input(StepInput)
     activities = StatefulSetActivities(bench.tools)
-    await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     after = await bench.stateful_set()
     assert after["metadata"]["resourceVersion"] != before["metadata"]["resourceVersion"]
     assert (after["spec"], after["metadata"].get("annotations") or {}) == (before["spec"], {})
@@ -174,9 +176,9 @@ async def test_a_flag_that_somebody_else_changed_is_left_and_reported(bench: Ben
     await bench.claim()
     await world.until_pods(lambda pods: "kube-etcd-0" in pods)
     activities = StatefulSetActivities(bench.tools)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
     await edit(bench, "/spec/template/spec/containers/0/args/1", "--initial-cluster-state=other")
-    done = await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    done = await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert await state(bench) == ("--initial-cluster-state=other", {"type": "OnDelete"})
     assert "somebody else has changed" in done.left[0]
     assert "a rollout would restart kube-etcd-0" in done.left[1]
@@ -184,9 +186,9 @@ async def test_a_flag_that_somebody_else_changed_is_left_and_reported(bench: Ben
 
 async def test_a_stateful_set_that_was_made_anew_leaves_nothing_to_put_back(bench: Bench) -> None:
     await bench.claim()
-    bench.pins = bench.pins.model_copy(update={"stateful_set_uid": "another"})
+    bench.target = bench.target.model_copy(update={"stateful_set_uid": "another"})
     activities = StatefulSetActivities(bench.tools)
-    done = await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    done = await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert done.note.startswith("nothing to do")
 
 
@@ -194,7 +196,7 @@ async def test_where_nothing_would_bring_the_pod_back_it_is_not_replaced(bench: 
     await bench.claim()
     await edit(bench, "/spec/replicas", 1)  # the failed replica is kube-etcd-1
     restart = RestartActivities(bench.tools)
-    done = await bench.run(restart.replace_pod_with_wrong_flag, bench.order(Order, Phase.ROLLING_BACK))
+    done = await bench.run(restart.replace_pod_with_wrong_flag, bench.input(StepInput, Phase.ROLLING_BACK))
     assert done.note.startswith("nothing to do")
 
 
@@ -203,8 +205,8 @@ async def test_a_successor_that_would_carry_the_flag_of_somebody_else_is_not_wai
     await edit(bench, "/spec/replicas", 3)
     await edit(bench, "/spec/template/spec/containers/0/args/1", "--initial-cluster-state=other")
     restart = RestartActivities(bench.tools)
-    bench.pins = bench.pins.model_copy(update={"replica": "kube-etcd-2", "ordinal": 2})
-    done = await bench.run(restart.replace_pod_with_wrong_flag, bench.order(Order, Phase.ROLLING_BACK))
+    bench.target = bench.target.model_copy(update={"replica": "kube-etcd-2", "ordinal": 2})
+    done = await bench.run(restart.replace_pod_with_wrong_flag, bench.input(StepInput, Phase.ROLLING_BACK))
     assert "its successor would carry --initial-cluster-state=other" in done.left[0]
 
 
@@ -212,16 +214,16 @@ async def test_no_pod_is_waited_for_that_cannot_be_made(bench: Bench, world: Wor
     """Its claim is being deleted, and the utility Pod, which holds the volume, goes last."""
     await bench.claim()
     await edit(bench, "/spec/replicas", 3)
-    claim = world.claim(bench.pins.claim)
+    claim = world.claim(bench.target.claim)
     claim["metadata"]["finalizers"] = ["example.com/held"]
     await world.create("persistentvolumeclaims", claim)
-    await world.client.delete("persistentvolumeclaims", bench.pins.claim, world.namespace)
+    await world.client.delete("persistentvolumeclaims", bench.target.claim, world.namespace)
     restart, node = RestartActivities(bench.tools), NodeActivities(bench.tools)
-    await bench.run(node.wait_until_failed_pod_is_gone, bench.order(Order, Phase.DRAINING))
-    done = await bench.run(restart.replace_pod_with_wrong_flag, bench.order(Order, Phase.ROLLING_BACK))
+    await bench.run(node.wait_until_failed_pod_is_gone, bench.input(StepInput, Phase.DRAINING))
+    done = await bench.run(restart.replace_pod_with_wrong_flag, bench.input(StepInput, Phase.ROLLING_BACK))
     assert "is being deleted" in done.note
     released = {"metadata": {"finalizers": None}}
-    await world.client.patch("persistentvolumeclaims", bench.pins.claim, released, world.namespace)
+    await world.client.patch("persistentvolumeclaims", bench.target.claim, released, world.namespace)
 
 
 async def test_a_survivor_that_was_re_created_is_not_restarted_by_the_rollback(
@@ -231,14 +233,14 @@ async def test_a_survivor_that_was_re_created_is_not_restarted_by_the_rollback(
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
     await world.until_pods(lambda pods: "kube-etcd-0" in pods)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
-    pod = await bench.cluster.get(POD, "kube-etcd-0", bench.pins.user_cluster)
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
+    pod = await bench.cluster.get(POD, "kube-etcd-0", bench.target.user_cluster)
     assert pod is not None
     await bench.cluster.delete(
-        POD, "kube-etcd-0", bench.pins.user_cluster, uid=pod["metadata"]["uid"], grace=0
+        POD, "kube-etcd-0", bench.target.user_cluster, uid=pod["metadata"]["uid"], grace=0
     )
-    await world.until_pods(lambda pods: flag_in_pod(pods.get("kube-etcd-0", {}), bench.pins) == EXISTING)
-    done = await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    await world.until_pods(lambda pods: flag_in_pod(pods.get("kube-etcd-0", {}), bench.target) == EXISTING)
+    done = await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert await state(bench) == (NEW, {"type": "OnDelete"})
     assert "kube-etcd-0" in done.left[0]
 
@@ -247,23 +249,23 @@ async def test_another_edit_of_the_template_is_noticed(bench: Bench) -> None:
     """A rollout restart, or an upgrade: before the removal it means roll back."""
     await bench.claim()
     before = await bench.stateful_set()
-    digest = template_digest(before, bench.pins.flag)
-    bench.pins = bench.pins.model_copy(update={"template_digest": digest})
+    digest = template_digest(before, bench.target.flag)
+    bench.target = bench.target.model_copy(update={"template_digest": digest})
     activities = StatefulSetActivities(bench.tools)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
-    await must_be_edited(bench.tools, bench.pins)
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
+    await must_be_edited(bench.tools, bench.target)
     await edit(bench, "/spec/template/spec/containers/0/image", "etcd:next")
     with pytest.raises(PreconditionFailed, match="a rollout or an upgrade"):
-        await must_be_edited(bench.tools, bench.pins)
+        await must_be_edited(bench.tools, bench.target)
 
 
 async def test_a_rollout_of_somebody_else_is_not_set_off_by_the_rollback(bench: Bench, world: World) -> None:
     await bench.claim()
     activities = StatefulSetActivities(bench.tools)
     await world.until_pods(lambda pods: "kube-etcd-0" in pods)
-    await bench.run(activities.join_existing_on_delete, bench.order(Order))
+    await bench.run(activities.join_existing_on_delete, bench.input(StepInput))
     await edit(bench, "/spec/template/spec/containers/0/image", "etcd:next")
-    done = await bench.run(activities.restore_flag_and_strategy, bench.order(Order, Phase.ROLLING_BACK))
+    done = await bench.run(activities.restore_flag_and_strategy, bench.input(StepInput, Phase.ROLLING_BACK))
     assert await state(bench) == (NEW, {"type": "OnDelete"})
     assert "a rollout would restart kube-etcd-0" in done.left[0]
 
@@ -275,7 +277,7 @@ async def test_a_successor_that_nobody_makes_is_not_waited_for_without_end(
     monkeypatch.setattr(restart, "REPLACED_SECONDS", 0.5)
     await bench.claim()
     await edit(bench, "/spec/replicas", 2)
-    order = bench.order(Order, Phase.ROLLING_BACK)
-    done = await bench.run(restart.RestartActivities(bench.tools).replace_pod_with_wrong_flag, order)
+    input = bench.input(StepInput, Phase.ROLLING_BACK)
+    done = await bench.run(restart.RestartActivities(bench.tools).replace_pod_with_wrong_flag, input)
     assert "the pod is not re-created yet" in done.note
     assert done.left == []

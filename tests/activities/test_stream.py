@@ -9,7 +9,7 @@ from kubernetes.aio.client import Configuration
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Sink
 from replace_etcd.errors import NotStarted, OutcomeUnknown
-from replace_etcd.kubernetes.admin_cluster import KubernetesCluster
+from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
 from tests.support.exec_node import node
 from tests.support.lab.world import World
 

@@ -13,10 +13,10 @@ from activities.stateful_set import StatefulSetActivities
 from activities.template_guard import GuardActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import RecordGone
-from replace_etcd.kubernetes.headless_service import names_all_pods
-from replace_etcd.kubernetes.stateful_set import ON_DELETE, flag_of
-from replace_etcd.models.orders import Order
+from replace_etcd.kubernetes.edits.headless_service import names_all_pods
+from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, flag_of
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.steps import StepInput
 from replace_etcd.record import template_guard
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
@@ -30,7 +30,7 @@ ROLLING: Patch = [{"op": "replace", "path": "/spec/updateStrategy", "value": {"t
 async def guarded(bench: Bench) -> Bench:
     """A replacement past its removal, with its edit of the template standing."""
     await bench.claim()
-    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.order(Order))
+    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
     return bench
 
 
@@ -41,10 +41,10 @@ async def guard(
     """Stand guard, or say that there is nothing to guard, and end it as Temporal does."""
     environment, stands = ActivityEnvironment(), asyncio.Event()
     environment.on_heartbeat = lambda said, *_: stands.set() if "waiting for" in str(said) else None
-    order = bench.order(Order, phase)
-    fence = order.fence.model_copy(update={"furthest": furthest})
+    input = bench.input(StepInput, phase)
+    fence = input.fence.model_copy(update={"furthest": furthest})
     standing = environment.run(
-        GuardActivities(bench.tools).stand_guard, order.model_copy(update={"fence": fence})
+        GuardActivities(bench.tools).stand_guard, input.model_copy(update={"fence": fence})
     )
     task: asyncio.Future[object] = asyncio.ensure_future(standing)
     waiting = asyncio.create_task(stands.wait())
@@ -60,12 +60,12 @@ async def guard(
 
 async def patch(bench: Bench, operations: Patch) -> None:
     """Somebody else edits the StatefulSet."""
-    await bench.cluster.patch(STATEFUL_SET, "kube-etcd", bench.pins.user_cluster, operations)
+    await bench.cluster.patch(STATEFUL_SET, "kube-etcd", bench.target.user_cluster, operations)
 
 
 async def until(bench: Bench, holds: Callable[[Object | None], bool]) -> Object:
     found = await bench.cluster.wait_for(
-        STATEFUL_SET, "kube-etcd", bench.pins.user_cluster, holds, seconds=30
+        STATEFUL_SET, "kube-etcd", bench.target.user_cluster, holds, seconds=30
     )
     assert found is not None
     return found
@@ -75,7 +75,7 @@ def stands(bench: Bench) -> Callable[[Object | None], bool]:
     def holds(found: Object | None) -> bool:
         assert found is not None
         strategy = found["spec"]["updateStrategy"]
-        return strategy == ON_DELETE and flag_of(found, bench.pins) == bench.pins.flag.existing
+        return strategy == ON_DELETE and flag_of(found, bench.target) == bench.target.flag.existing
 
     return holds
 
@@ -90,8 +90,8 @@ async def test_a_strategy_that_somebody_restores_goes_back(guarded: Bench) -> No
 async def test_it_stands_also_while_another_replacement_has_the_node(guarded: Bench) -> None:
     """A run that goes on after its removal may wait for hours here; the survivors are as few as in a hold."""
     await give_to(guarded, "another-cluster")
-    order, environment = guarded.order(Order, Phase.CLEANING), ActivityEnvironment()
-    waiting = asyncio.ensure_future(environment.run(NodeActivities(guarded.tools).take_node, order))
+    input, environment = guarded.input(StepInput, Phase.CLEANING), ActivityEnvironment()
+    waiting = asyncio.ensure_future(environment.run(NodeActivities(guarded.tools).take_node, input))
     await patch(guarded, ROLLING)
     await until(guarded, stands(guarded))
     assert not waiting.done()
@@ -100,9 +100,9 @@ async def test_it_stands_also_while_another_replacement_has_the_node(guarded: Be
 
 
 async def test_a_flag_that_somebody_restores_goes_back(guarded: Bench) -> None:
-    pins = guarded.pins
+    target = guarded.target
     async with guard(guarded):
-        await patch(guarded, [{"op": "replace", "path": pins.flag.path, "value": pins.flag.original}])
+        await patch(guarded, [{"op": "replace", "path": target.flag.path, "value": target.flag.original}])
         await until(guarded, stands(guarded))
 
 
@@ -117,10 +117,10 @@ async def test_a_service_that_somebody_reverts_names_all_pods_again(
 ) -> None:
     """Also alone: an operator writes it after the StatefulSet."""
     monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
-    namespace = guarded.pins.user_cluster
+    namespace = guarded.target.user_cluster
     spec = {"clusterIP": "None", "selector": {"app": "kube-etcd"}, "ports": [{"port": 2380}]}
     await guarded.cluster.create(SERVICE, {"metadata": {"name": "guarded"}, "spec": spec}, namespace)
-    guarded.pins = guarded.pins.model_copy(update={"service_to_widen": "guarded"})
+    guarded.target = guarded.target.model_copy(update={"service_to_widen": "guarded"})
 
     async def is_widened() -> None:
         await guarded.cluster.wait_for(
@@ -141,7 +141,7 @@ async def test_a_service_that_somebody_reverts_names_all_pods_again(
 async def test_a_service_that_may_not_be_changed_does_not_keep_the_guard_from_the_strategy(
     guarded: Bench,
 ) -> None:
-    guarded.pins = guarded.pins.model_copy(update={"service_to_widen": "guarded"})
+    guarded.target = guarded.target.model_copy(update={"service_to_widen": "guarded"})
     guarded.tools = without_services(guarded.tools)
     async with guard(guarded):
         await patch(guarded, ROLLING)
@@ -169,23 +169,23 @@ async def test_the_guard_ends_with_the_record(guarded: Bench) -> None:
     async with guard(guarded):
         await patch(guarded, ROLLING)
         await until(guarded, stands(guarded))
-        next_run = guarded.order(Order, Phase.CLEANING)
+        next_run = guarded.input(StepInput, Phase.CLEANING)
         await guarded.run(StatefulSetActivities(guarded.tools).join_existing_on_delete, next_run)
         await patch(guarded, ROLLING)
         with pytest.raises(Exception, match="did not come"):
             await guarded.cluster.wait_for(
-                STATEFUL_SET, "kube-etcd", guarded.pins.user_cluster, stands(guarded), seconds=2
+                STATEFUL_SET, "kube-etcd", guarded.target.user_cluster, stands(guarded), seconds=2
             )
 
 
 @pytest.mark.parametrize("phase", [Phase.RESTORING, Phase.VERIFYING])
 async def test_what_came_back_once_the_new_member_is_a_voter_stays_so(guarded: Bench, phase: Phase) -> None:
-    pins = guarded.pins
-    await patch(guarded, [{"op": "replace", "path": pins.flag.path, "value": pins.flag.original}])
+    target = guarded.target
+    await patch(guarded, [{"op": "replace", "path": target.flag.path, "value": target.flag.original}])
     async with guard(guarded, phase):
         await patch(guarded, ROLLING)
         found = await until(guarded, lambda found: (found or {})["spec"]["updateStrategy"] == ON_DELETE)
-        assert flag_of(found, pins) == pins.flag.original
+        assert flag_of(found, target) == target.flag.original
 
 
 @pytest.mark.parametrize("phase", [Phase.RESTORING, Phase.VERIFYING])
@@ -201,7 +201,7 @@ async def test_a_strategy_that_is_back_once_the_new_member_is_a_voter_is_not_gua
 async def test_a_guard_whose_record_is_deleted_is_begun_anew(guarded: Bench) -> None:
     """It may write no more, and must not look as if it did; the next attempt writes the record again."""
     await guarded.run(
-        StatefulSetActivities(guarded.tools).join_existing_on_delete, guarded.order(Order, Phase.CLEANING)
+        StatefulSetActivities(guarded.tools).join_existing_on_delete, guarded.input(StepInput, Phase.CLEANING)
     )
     async with guard(guarded, Phase.HELD, Phase.CLEANING) as first:
         await patch(guarded, ROLLING)
@@ -219,9 +219,9 @@ async def test_a_wait_under_guard_ends_with_the_record(guarded: Bench) -> None:
 
     async def wait() -> None:
         async with (
-            fenced(guarded.tools, guarded.order(Order, Phase.REJOINING)) as attempt,
+            fenced(guarded.tools, guarded.input(StepInput, Phase.REJOINING)) as attempt,
             asyncio.timeout(30),
-            guarded_edit(guarded.tools, attempt, guarded.pins),
+            guarded_edit(guarded.tools, attempt, guarded.target),
         ):
             await delete_record(guarded)
             await patch(guarded, ROLLING)
@@ -232,7 +232,7 @@ async def test_a_wait_under_guard_ends_with_the_record(guarded: Bench) -> None:
 
 
 async def delete_record(bench: Bench) -> None:
-    namespace = bench.pins.user_cluster
+    namespace = bench.target.user_cluster
     found = await bench.cluster.get(CONFIG_MAP, SETTINGS.record, namespace)
     assert found is not None
     await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, namespace, uid=found["metadata"]["uid"])

@@ -5,10 +5,10 @@ import pytest
 from activities.volume_claim import VolumeClaimActivities
 from replace_etcd.cluster import CLAIM, POD, VOLUME
 from replace_etcd.errors import NotYet, PreconditionFailed
-from replace_etcd.kubernetes.storage import KEPT_FOR
-from replace_etcd.models.orders import Left, Order
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, Pins
+from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.steps import LeftInPlace, StepInput
 from tests.support.activity_bench import Bench
 from tests.support.lab.world import World
 
@@ -18,27 +18,27 @@ POLICY = "/spec/persistentVolumeReclaimPolicy"
 @pytest.fixture
 async def leaving(bench: Bench, world: World) -> Bench:
     """A replica whose volume would be deleted with its claim."""
-    claim = bench.pins.claim
-    volume = await world.volume(claim, bench.pins.node)
+    claim = bench.target.claim
+    volume = await world.volume(claim, bench.target.node)
     delete = [{"op": "replace", "path": POLICY, "value": "Delete"}]
     await bench.cluster.patch(VOLUME, volume, None, delete)
     found = await bench.cluster.get(CLAIM, claim, world.namespace)
     assert found is not None
     facts = {"claim_uid": found["metadata"]["uid"], "volume_to_leave": volume, "node_ready": False}
-    bench.pins = bench.pins.model_copy(update=facts)
+    bench.target = bench.target.model_copy(update=facts)
     await bench.claim()
     return bench
 
 
-async def release(bench: Bench, monkeypatch: pytest.MonkeyPatch, *listed: Member) -> Left:
+async def release(bench: Bench, monkeypatch: pytest.MonkeyPatch, *listed: Member) -> LeftInPlace:
     """Release it, while the survivors list these members."""
     activities = VolumeClaimActivities(bench.tools)
 
-    async def members(_: Pins) -> list[Member]:
+    async def members(_: ReplacementTarget) -> list[Member]:
         return list(listed)
 
     monkeypatch.setattr(activities._survivors, "members", members)
-    return await bench.run(activities.release_volume_claim, bench.order(Order, Phase.CLEANING))
+    return await bench.run(activities.release_volume_claim, bench.input(StepInput, Phase.CLEANING))
 
 
 async def test_the_volume_outlives_its_claim_and_says_why(
@@ -47,19 +47,19 @@ async def test_the_volume_outlives_its_claim_and_says_why(
     monkeypatch.setattr("activities.volume_claim.PLACED_SECONDS", 0.5)
     with pytest.raises(NotYet, match="has no node yet"):
         await release(leaving, monkeypatch)
-    assert await leaving.cluster.get(CLAIM, leaving.pins.claim, world.namespace) is None
+    assert await leaving.cluster.get(CLAIM, leaving.target.claim, world.namespace) is None
     # Its successor is left alone by the next attempt.
-    await world.volume(leaving.pins.claim, elsewhere := await world.node("elsewhere"))
-    new = await leaving.cluster.get(CLAIM, leaving.pins.claim, world.namespace)
-    pod = await world.pod(leaving.pins.replica, nodeName=elsewhere)
+    await world.volume(leaving.target.claim, elsewhere := await world.node("elsewhere"))
+    new = await leaving.cluster.get(CLAIM, leaving.target.claim, world.namespace)
+    pod = await world.pod(leaving.target.replica, nodeName=elsewhere)
     done = await release(leaving, monkeypatch)
-    assert done.note == f"{leaving.pins.replica} is on {elsewhere} now, with a new volume"
-    assert (await leaving.cluster.get(CLAIM, leaving.pins.claim, world.namespace) or {})["metadata"][
+    assert done.note == f"{leaving.target.replica} is on {elsewhere} now, with a new volume"
+    assert (await leaving.cluster.get(CLAIM, leaving.target.claim, world.namespace) or {})["metadata"][
         "uid"
     ] == (new or {})["metadata"]["uid"]
-    found = await leaving.cluster.get(POD, leaving.pins.replica, world.namespace)
+    found = await leaving.cluster.get(POD, leaving.target.replica, world.namespace)
     assert (found or {})["metadata"]["uid"] == pod["metadata"]["uid"]
-    volume = await leaving.cluster.get(VOLUME, leaving.pins.volume_to_leave)
+    volume = await leaving.cluster.get(VOLUME, leaving.target.volume_to_leave)
     assert volume is not None
     assert volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
     assert "its reclaim policy was Delete" in volume["metadata"]["annotations"][KEPT_FOR]
@@ -69,12 +69,12 @@ async def test_a_member_that_is_still_listed_keeps_its_claim(
     leaving: Bench, world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On an empty volume it would rejoin without the votes that it gave."""
-    pins = leaving.pins
-    listed = Member(id=pins.member_id, name=pins.member_name, peer_urls=pins.peer_urls)
+    target = leaving.target
+    listed = Member(id=target.member_id, name=target.member_name, peer_urls=target.peer_urls)
     with pytest.raises(PreconditionFailed, match="still listed"):
         await release(leaving, monkeypatch, listed)
-    claim = await leaving.cluster.get(CLAIM, pins.claim, world.namespace)
-    volume = await leaving.cluster.get(VOLUME, pins.volume_to_leave)
+    claim = await leaving.cluster.get(CLAIM, target.claim, world.namespace)
+    volume = await leaving.cluster.get(VOLUME, target.volume_to_leave)
     assert claim is not None
     assert "deletionTimestamp" not in claim["metadata"]
     assert (volume or {})["spec"]["persistentVolumeReclaimPolicy"] == "Delete"

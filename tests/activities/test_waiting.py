@@ -9,9 +9,9 @@ from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import NODE, Patch
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.etcdctl import MemberStatus
-from replace_etcd.models.orders import NewMemberOrder
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
+from replace_etcd.models.steps import NewMemberInput
 from tests.support.activity_bench import Bench
 from tests.support.scripted_etcd import status_of
 
@@ -31,16 +31,16 @@ async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_n
 
     monkeypatch.setattr(activities._survivors, "agreed_members", members)
     monkeypatch.setattr(activities._survivors, "status", status)
-    order = bench.order(NewMemberOrder, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
+    input = bench.input(NewMemberInput, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
     with pytest.raises(NoProgress):
-        await bench.run(activities.wait_for_voter, order)
+        await bench.run(activities.wait_for_voter, input)
     assert next(indexes) > 1
 
 
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
 async def test_a_hundred_watches_keep_out_no_other_request(bench: Bench) -> None:
     """As of so many replacements that wait for one node: each watch has a connection for as long as it lasts."""
-    node, seen = bench.pins.node, dict.fromkeys(range(120), 0)
+    node, seen = bench.target.node, dict.fromkeys(range(120), 0)
 
     async def watch(number: int) -> None:
         def look(_: object) -> bool:

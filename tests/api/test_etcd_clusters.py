@@ -10,10 +10,10 @@ import pytest
 from temporalio.client import Client
 from temporalio.worker import Worker
 
-from activities.survey import SurveyActivities
+from activities.etcd_health import SurveyActivities
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support import terminal as cli
@@ -21,7 +21,7 @@ from tests.support.api import Apis
 from tests.support.etcd_fleet import create_etcd, create_node
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.script import Script
-from workflows.survey import SurveyEtcd
+from workflows.survey_etcd import SurveyEtcd
 
 terminal = cli.terminal
 

@@ -16,9 +16,9 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.api import pages
 from replace_etcd.audit.store import AuditStore
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support import postgres
 from tests.support.addresses import refused_address
@@ -65,7 +65,7 @@ async def test_who_started_one_that_names_nobody_is_told(
 async def test_a_refusal_is_told_with_its_reason(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:
-    script.answers["preflight"] = Preflighted(plan=REFUSING)
+    script.answers["preflight"] = PreflightResult(plan=REFUSING)
     async with working(client, script):
         answer = await api.post("/v1/replacements", {"user_cluster": user_cluster})
         ended = await standing(api, answer.json()["id"], running=False)
@@ -333,7 +333,7 @@ class TestFourEyes:
     ) -> None:
         pod = DrainedPod(namespace="shop", name="till-0", uid="uid-till", evict=True)
         plan = PLAN.model_copy(update={"actions": ["drain node-2"], "drained": [pod]})
-        script.answers["preflight"] = Preflighted(plan=plan)
+        script.answers["preflight"] = PreflightResult(plan=plan)
         body = {"user_cluster": user_cluster, "require_approval": True}
         async with working(client, script):
             run_id = (await api.post("/v1/replacements", body)).json()["id"]

@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives import serialization
 
 import replace_etcd.api
 from lab.temporal_server import TemporalServer
-from replace_etcd import logs
 from replace_etcd.api import tokens
 from replace_etcd.cli.commands.api import serve_api
+from replace_etcd.runtime import logs
 from tests.support.addresses import refused_address
 from tests.support.api_process import said, serving
 

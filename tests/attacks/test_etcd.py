@@ -14,11 +14,11 @@ from lab.client import LabClient
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.etcdctl import parse_alarms
-from replace_etcd.kubernetes.pod_template import is_ready
-from replace_etcd.kubernetes.stateful_set import ON_DELETE
-from replace_etcd.models.orders import UtilityPodOrder
+from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import UtilityPodInput
 from tests.support.attack import (
     FAILED,
     POLL,
@@ -73,10 +73,10 @@ async def test_a_voter_of_the_new_life_is_never_wiped(tmp_path: Path) -> None:
         await scene.worker.kill()  # with it goes what would put back at once what an ended run has left
         await handle.terminate()
 
-        order = await scene.order_of(handle, "clean_data_directory", UtilityPodOrder)
-        beside = await beside_the_member(scene, order)
-        newest = order.fence.model_copy(update={"generation": 1000})
-        again = order.model_copy(update={"fence": newest, "utility_uid": beside.uid, "member_inode": inode})
+        input = await scene.order_of(handle, "clean_data_directory", UtilityPodInput)
+        beside = await beside_the_member(scene, input)
+        newest = input.fence.model_copy(update={"generation": 1000})
+        again = input.model_copy(update={"fence": newest, "utility_uid": beside.uid, "member_inode": inode})
         with pytest.raises(PreconditionFailed, match="is still listed with this name"):
             await scene.late(DataDirectoryActivities(scene.tools).clean_data_directory, again)
         assert await beside.inode() == inode

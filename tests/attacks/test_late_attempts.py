@@ -12,9 +12,9 @@ from activities.data_directory import DataDirectoryActivities
 from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import Invalid, LockLost, RemovalDidNotStart
-from replace_etcd.kubernetes.pod_template import is_ready
-from replace_etcd.models.orders import Order, UtilityPodOrder
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import StepInput, UtilityPodInput
 from tests.support.attack import FAILED, UTILITY, Attack, Late, attack, beside_the_member, until
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.scene import NAMESPACE, as_before, nothing_lost, replaced
@@ -38,18 +38,18 @@ async def test_a_removal_that_comes_after_the_new_member_joined_removes_nobody(t
         await scene.has_done(handle, "wait_for_voter")
         members = await scene.members()
         assert len(members) == 3
-        order = await scene.order_of(handle, "remove_member", Order)
+        input = await scene.order_of(handle, "remove_member", StepInput)
         remove = EtcdMemberActivities(scene.tools).remove_member
 
         await removal.act()
         with pytest.raises(LockLost):
-            await scene.late(remove, order)
+            await scene.late(remove, input)
         assert await scene.members() == members, "the new member stays"
 
         flag_back.release()
         result = await scene.result(handle)
         with pytest.raises(RemovalDidNotStart, match="somebody deleted the record"):
-            await scene.late(remove, order)
+            await scene.late(remove, input)
         assert await scene.members() == members
         report = await scene.judgement()
     replaced(result, report)
@@ -90,19 +90,19 @@ async def test_a_wipe_that_comes_when_the_new_member_runs_wipes_nothing(tmp_path
         handle = await scene.start()
         result = await scene.result(handle)
         assert result.outcome is Outcome.REPLACED, result.reason
-        order = await scene.order_of(handle, "clean_data_directory", UtilityPodOrder)
+        input = await scene.order_of(handle, "clean_data_directory", UtilityPodInput)
         before = await scene.world()
 
         with pytest.raises(LockLost):
-            await scene.late(DataDirectoryActivities(scene.tools).clean_data_directory, order)
+            await scene.late(DataDirectoryActivities(scene.tools).clean_data_directory, input)
         assert await scene.world() == before, "no record, no cordon"
 
-        beside = await beside_the_member(scene, order)
+        beside = await beside_the_member(scene, input)
         await wipe.act()  # the command that was held, in a Pod of the same name
-        assert await beside.wipe(uid=order.utility_uid) == 21
-        for inode in (order.member_inode, "", await beside.inode()):
+        assert await beside.wipe(uid=input.utility_uid) == 21
+        for inode in (input.member_inode, "", await beside.inode()):
             assert await beside.wipe(inode=inode) in (22, 23)
-        for inode in (order.member_inode, ""):
+        for inode in (input.member_inode, ""):
             assert await beside.wipe(inode=inode, flock=False) == 23
         assert await beside.files() == "member"
         await beside.delete()

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from replace_etcd.cluster import NODE, PDB, POD
-from replace_etcd.kubernetes.cordon import EXCLUSIVE
+from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from tests.support.meddling import (

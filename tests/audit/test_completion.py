@@ -15,8 +15,8 @@ from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.models.orders import AuditOrder
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import AuditInput
 from replace_etcd.temporal.runs import UntoldEnd
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_bench import IDENTITY, SETTINGS, ScriptedRuns
@@ -76,8 +76,8 @@ class Broken:
 async def test_a_store_out_of_reach_fails_the_delivery_and_not_the_sweep() -> None:
     tools = tools_of(Broken())
     await ActivityEnvironment().run(complete_audit, tools.audit, tools.runs)
-    order = AuditOrder(events=Run().whole())
+    input = AuditInput(events=Run().whole())
     with pytest.raises(OSError, match="nobody answers"):
-        await ActivityEnvironment().run(AuditActivities(tools_of(Broken())).append_audit_events, order)
-    done = await ActivityEnvironment().run(AuditActivities(tools_of(None)).append_audit_events, order)
+        await ActivityEnvironment().run(AuditActivities(tools_of(Broken())).append_audit_events, input)
+    done = await ActivityEnvironment().run(AuditActivities(tools_of(None)).append_audit_events, input)
     assert done.note.startswith("no audit is kept")

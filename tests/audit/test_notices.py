@@ -15,9 +15,9 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.notifications import NotificationActivities
 from replace_etcd.audit.receivers import SEVERITIES, Receivers, pagerduty
-from replace_etcd.models.notice import Asks, Notice
-from replace_etcd.models.orders import NoticeOrder
+from replace_etcd.models.notice import Notice, WaitReason
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import NoticeInput
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.addresses import refused_address
@@ -79,7 +79,7 @@ def settings(receiver: Receiver, **changes: Any) -> Settings:
     )
 
 
-def notice(event: Asks | Outcome = Asks.HELD, **fields: Any) -> Notice:
+def notice(event: WaitReason | Outcome = WaitReason.HELD, **fields: Any) -> Notice:
     return Notice(
         key="run-1:0007",
         event=event,
@@ -107,7 +107,7 @@ async def send(receivers: Receivers | None, told: Notice, *, before: str = "") -
     tools = Toolbox(None, Settings(), TemporalIdentity("", ""), Runs(), messenger=receivers)  # type: ignore[arg-type]
     try:
         done = await environment.run(
-            NotificationActivities(tools).send_notification, NoticeOrder(notice=told)
+            NotificationActivities(tools).send_notification, NoticeInput(notice=told)
         )
     except ApplicationError as error:
         error.details_of_heartbeat = beats  # type: ignore[attr-defined]
@@ -142,14 +142,14 @@ async def test_whoever_asked_is_named(receiver: Receiver, fields: dict[str, str]
 
 
 async def test_a_good_end_resolves_the_alert(receiver: Receiver) -> None:
-    for end in (Asks.HELD, Outcome.REPLACED):
+    for end in (WaitReason.HELD, Outcome.REPLACED):
         await send(Receivers.of(settings(receiver)), notice(end))
     held, ended = receiver.bodies("/pagerduty")
     assert ended == {key: held[key] for key in ("routing_key", "dedup_key")} | {"event_action": "resolve"}
 
 
 def test_every_event_either_alerts_or_resolves() -> None:
-    for event in (*Asks, *Outcome):
+    for event in (*WaitReason, *Outcome):
         action = pagerduty(notice(event), "key")["event_action"]
         assert (action == "trigger") == (event in SEVERITIES)
 

@@ -12,7 +12,7 @@ import pytest
 from replace_etcd.audit.history_import import InvalidHistory, events_of
 from replace_etcd.audit.page import list_page, member_rows, replacement_page
 from replace_etcd.audit.timeline import LEFT, lasted, timeline_of, windows
-from replace_etcd.audit.views import Page, Story, story_of
+from replace_etcd.audit.views import Page, ReplacementDetails, story_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Outcome
@@ -22,7 +22,7 @@ HISTORIES = Path(__file__).parent / "histories"
 EVIL = "<script>alert(1)</script>"
 
 
-def imported(name: str) -> Story:
+def imported(name: str) -> ReplacementDetails:
     return story_of(events_of((HISTORIES / f"{name}.json").read_text()))
 
 

@@ -16,8 +16,8 @@ from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import Filters, Page, view_of
 from replace_etcd.audit.year import sum_up, year_of
 from replace_etcd.models.audit import EventKind
-from replace_etcd.models.orders import AuditOrder
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import AuditInput
 from tests.support.audit_store import Run
 
 
@@ -56,8 +56,8 @@ async def test_who_started_a_run_that_names_nobody_is_recorded() -> None:
     )
     unsigned, signed = Run("one"), Run("two")
     events = [unsigned.event(EventKind.STARTED, request={}), *signed.whole()]
-    order = AuditOrder(events=events)
-    await ActivityEnvironment().run(AuditActivities(tools).append_audit_events, order)
+    input = AuditInput(events=events)
+    await ActivityEnvironment().run(AuditActivities(tools).append_audit_events, input)
     assert view_of(appended[:1]).requested_by == "temporal-cli:ann@one"
     assert appended[1:] == events[1:]
     old = view_of(events[:1])  # of a release that recorded nobody

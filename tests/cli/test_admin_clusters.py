@@ -13,8 +13,8 @@ import pytest
 from temporalio.client import Client
 
 from lab.temporal_server import TemporalServer, running_temporal
+from replace_etcd.models.janitor import WORKFLOW_TYPE, Restored, RestoreResult
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.restoring import WORKFLOW_TYPE, Restored, RestoreResult
 from tests.support.faults import user_cluster as user_cluster_model
 from tests.support.holds import asked, waiting
 from tests.support.script import Script

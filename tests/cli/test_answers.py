@@ -14,14 +14,14 @@ from temporalio.client import Client, WorkflowUpdateRPCTimeoutOrCancelledError
 from lab.temporal_server import TemporalServer
 from replace_etcd.cli.commands import answer as command
 from replace_etcd.cli.exits import CliError, Exit
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.request import ReplacementRequest, SignedReason
+from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
-from tests.support.script import PINS, PLAN, Script
+from tests.support.script import PLAN, TARGET, Script
 from tests.support.terminal import Terminal, working
 
 NODE_DOWN = PLAN.model_copy(
-    update={"pins": PINS.model_copy(update={"node_ready": False, "volume_can_move": True})}
+    update={"target": TARGET.model_copy(update={"node_ready": False, "volume_can_move": True})}
 )
 
 
@@ -89,17 +89,17 @@ async def test_one_that_holds_is_resolved(
 async def test_a_dead_node_is_confirmed_with_a_reason_only(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
-    script.answers["preflight"] = Preflighted(plan=NODE_DOWN)
+    script.answers["preflight"] = PreflightResult(plan=NODE_DOWN)
     async with working(client, script):
         run = await waiting(client, script, user_cluster, "node")
         silent = await terminal("confirm-node-down", user_cluster)
-        script.answers["preflight"] = Preflighted(plan=PLAN)
+        script.answers["preflight"] = PreflightResult(plan=PLAN)
         taken = await terminal("confirm-node-down", user_cluster, "--by", "ann", "--reason", "power is off")
         await run.result()
     assert silent.code == 2
     assert "--reason" in silent.err
     assert taken.code == 0
-    assert script.orders["delete_pod_of_dead_node"]["reason"] == "power is off"
+    assert script.inputs["delete_pod_of_dead_node"]["reason"] == "power is off"
 
 
 async def test_nothing_is_sent_where_nobody_can_hear_it(

@@ -12,7 +12,7 @@ from temporalio.worker import Worker
 from activities.discovery import DiscoveryActivities
 from lab.pki import AdminPki
 from replace_etcd.cluster import NAMESPACE, STATEFUL_SET
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support import stateful_sets

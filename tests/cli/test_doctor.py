@@ -5,7 +5,7 @@ from __future__ import annotations
 from temporalio.client import Client
 
 from replace_etcd.cli.commands import doctor
-from replace_etcd.models.diagnosis import Diagnosed
+from replace_etcd.models.doctor import DoctorResult
 from replace_etcd.models.plan import Check, Verdict
 from tests.support.script import Script
 from tests.support.terminal import Terminal, an_older_worker, working
@@ -19,7 +19,7 @@ async def test_it_tells_what_the_worker_sees(client: Client, terminal: Terminal,
     missing = Check(
         name="permissions", verdict=Verdict.REFUSE, evidence="missing: patch nodes", way_out="grant it"
     )
-    script.answers["diagnose"] = Diagnosed(checks=[missing], host="worker-0", version="0.1.0")
+    script.answers["diagnose"] = DoctorResult(checks=[missing], host="worker-0", version="0.1.0")
     async with working(client, script):
         people, programs = (
             await terminal("doctor"),
@@ -35,7 +35,7 @@ async def test_it_tells_what_the_worker_sees(client: Client, terminal: Terminal,
         "worker": "ok",
         "permissions": "refuse",
     }
-    assert script.orders["diagnose"] == {"user_cluster": "uc"}
+    assert script.inputs["diagnose"] == {"user_cluster": "uc"}
 
 
 async def test_where_no_worker_polls_it_says_so_at_once(client: Client, terminal: Terminal) -> None:

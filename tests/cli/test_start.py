@@ -9,8 +9,8 @@ import signal
 import pytest
 from temporalio.client import Client, WorkflowExecutionStatus, WorkflowHandle
 
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, DrainedPod
+from replace_etcd.models.steps import PreflightResult
 from tests.support.script import PLAN, REFUSING, Script
 from tests.support.terminal import Answer, Terminal, an_older_worker, working
 
@@ -78,7 +78,7 @@ async def test_a_plan_is_printed_and_keeps_nobody_out(
         DrainedPod(namespace="kube-system", name="dns-0", uid="u", evict=True),
         DrainedPod(namespace="kube-system", name="agent", uid="v", evict=False, reason="DaemonSet pod"),
     ]
-    script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update={"drained": drained}))
+    script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"drained": drained}))
     async with working(client, script):
         assert (await caller.start()).code == 0
         await begun.wait()
@@ -98,7 +98,7 @@ async def test_a_plan_is_printed_and_keeps_nobody_out(
 async def test_a_refusal_says_why_and_exits_3(
     client: Client, caller: Caller, terminal: Terminal, script: Script, command: str
 ) -> None:
-    script.answers["preflight"] = Preflighted(plan=REFUSING)
+    script.answers["preflight"] = PreflightResult(plan=REFUSING)
     async with working(client, script):
         answer = await terminal(*command.split(), *caller.words[1:])
     assert answer.code == 3
@@ -110,7 +110,7 @@ async def test_on_a_healthy_cluster_it_says_that_there_is_nothing_to_do(
     client: Client, caller: Caller, terminal: Terminal, script: Script
 ) -> None:
     refusal = REFUSING.checks[0].model_copy(update={"way_out": NOTHING_TO_REPLACE})
-    script.answers["preflight"] = Preflighted(plan=REFUSING.model_copy(update={"checks": [refusal]}))
+    script.answers["preflight"] = PreflightResult(plan=REFUSING.model_copy(update={"checks": [refusal]}))
     async with working(client, script):
         answer = await terminal("plan", *caller.words[1:])
     assert answer.code == 3

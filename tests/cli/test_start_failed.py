@@ -12,9 +12,9 @@ from temporalio.service import RPCError
 from typer.testing import CliRunner
 
 from replace_etcd.cli import app
-from replace_etcd.models.orders import Preflighted
+from replace_etcd.models.steps import PreflightResult
 from tests.support.holds import waiting
-from tests.support.script import PINS, PLAN, Script
+from tests.support.script import PLAN, TARGET, Script
 from tests.support.terminal import WITHIN, Terminal
 from tests.support.whole_node import has_failed, replacing
 
@@ -37,8 +37,8 @@ async def test_each_replica_is_reported_when_it_has_ended(
     client: Client, terminal: Terminal, script: Script, user_cluster: str, node: str
 ) -> None:
     has_failed(script, user_cluster)
-    on_node = PLAN.model_copy(update={"pins": PINS.model_copy(update={"node": node})})
-    script.answers["preflight"] = Preflighted(plan=on_node)
+    on_node = PLAN.model_copy(update={"target": TARGET.model_copy(update={"node": node})})
+    script.answers["preflight"] = PreflightResult(plan=on_node)
     async with replacing(client, script, script.queue):
         process = await terminal.begin("start", "--node", node, "--watch")
         run = client.get_workflow_handle(f"replace-failed-etcd.node.{node}")

@@ -9,9 +9,9 @@ import pytest
 from temporalio.client import Client
 
 from replace_etcd.cli.exits import exit_code
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import Check, DrainedPod, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, Script
 from tests.support.terminal import Terminal, until_it_said_something, working
@@ -56,7 +56,7 @@ async def test_one_that_waits_says_for_what(
     )
     dns = DrainedPod(namespace="kube-system", name="dns-0", uid="u", evict=True)
     plan = {"checks": [*PLAN.checks, starts], "actions": ["remove member b1"], "drained": [dns]}
-    script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update=plan))
+    script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update=plan))
     async with working(client, script), asyncio.timeout(30):
         run = await replacements.start(client, waiting, script.queue)
         while True:

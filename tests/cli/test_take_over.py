@@ -6,7 +6,7 @@ import pytest
 from temporalio.client import Client
 
 from replace_etcd.cli.commands.take_over import REFUSALS
-from replace_etcd.models.restoring import Verdict
+from replace_etcd.models.janitor import JanitorAction
 from tests.support.interrupted import TAKE, found, records
 from tests.support.script import Script
 from tests.support.terminal import Terminal, working
@@ -17,20 +17,20 @@ REASON = ("--reason", "its Temporal burnt down", "--requested-by", "ann")
 async def test_what_nobody_can_say_is_taken(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
-    records(script, found(Verdict.UNKNOWN, user_cluster=user_cluster))
+    records(script, found(JanitorAction.UNKNOWN, user_cluster=user_cluster))
     async with working(client, script):
         answer = await terminal("take-over", user_cluster, *REASON)
     assert (answer.code, answer.err) == (0, "")
     assert "was taken over by hand while draining: its Temporal burnt down (ann)" in answer.out
     assert "restored: restore_pod_disruption_budget" in answer.out
-    assert script.orders[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
+    assert script.inputs[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
     described = await client.get_workflow_handle(f"restore-etcd.{user_cluster}").describe()
     assert await described.static_summary() == f"take over {user_cluster} by hand: its Temporal burnt down"
 
 
-@pytest.mark.parametrize("verdict", [Verdict.RUNNING, Verdict.SUCCEEDED, Verdict.BY_HAND])
+@pytest.mark.parametrize("verdict", [JanitorAction.RUNNING, JanitorAction.SUCCEEDED, JanitorAction.BY_HAND])
 async def test_what_lives_is_refused(
-    client: Client, terminal: Terminal, script: Script, user_cluster: str, verdict: Verdict
+    client: Client, terminal: Terminal, script: Script, user_cluster: str, verdict: JanitorAction
 ) -> None:
     records(script, found(verdict, user_cluster=user_cluster))
     async with working(client, script):
@@ -55,7 +55,7 @@ async def test_without_a_record_there_is_nothing_to_take(
 async def test_a_janitor_that_is_at_it_keeps_it_out(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
-    records(script, found(Verdict.UNKNOWN, user_cluster=user_cluster))
+    records(script, found(JanitorAction.UNKNOWN, user_cluster=user_cluster))
     begun = script.block(TAKE)
     async with working(client, script):
         first = await terminal.begin("take-over", user_cluster, *REASON)

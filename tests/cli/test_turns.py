@@ -9,7 +9,7 @@ from temporalio.api.taskqueue.v1 import TaskQueue
 from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
 from temporalio.client import Client
 
-from replace_etcd.models.diagnosis import WORKFLOW_TYPE, Diagnosed
+from replace_etcd.models.doctor import WORKFLOW_TYPE, DoctorResult
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 from tests.support.script import Script
@@ -23,7 +23,7 @@ async def test_what_others_wait_for_comes_first_and_the_rest_is_told_to_wait(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     busy = script.block("cordon_node")
-    script.answers["diagnose"] = Diagnosed(checks=[], host="worker-0", version="0.1.0")
+    script.answers["diagnose"] = DoctorResult(checks=[], host="worker-0", version="0.1.0")
     async with working(client, script, max_concurrent_activities=1), asyncio.timeout(WITHIN):
         first, second = f"{user_cluster}-1", f"{user_cluster}-2"
         await replacements.start(client, ReplacementRequest(user_cluster=first), script.queue)

@@ -15,8 +15,8 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from lab.temporal_server import TemporalServer
 from replace_etcd.cli import outage
 from replace_etcd.cli.exits import CliError
-from replace_etcd.models.orders import Done
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal import replacements
 from tests.support.guarded_temporal import DEADLINE_EXCEEDED, guarded
 from tests.support.script import Script
@@ -116,7 +116,7 @@ async def test_a_new_worker_says_since_when_the_next_step_runs(
         while (progress := await replacements.progress(run)) is None or progress.current == "drain_node":
             if progress and not released:
                 released = datetime.now(UTC)
-                script.answers["drain_node"] = Done(started_at=released, finished_at=released)
+                script.answers["drain_node"] = StepResult(started_at=released, finished_at=released)
                 script.release("drain_node")
         script.release("wait_until_failed_pod_is_gone")
         await run.result()

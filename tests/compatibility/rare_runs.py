@@ -2,7 +2,7 @@
 
 import asyncio
 
-from replace_etcd.models.orders import NodeTaken, Preflighted
+from replace_etcd.models.steps import NodeTaken, PreflightResult
 from tests.support.holds import asked, dead_node, waiting
 from tests.support.script import PLAN
 from tests.support.scripted_worker import script, scripted
@@ -16,10 +16,10 @@ async def test_a_node_is_lost_while_the_run_waits_for_it(scripted, script):
     is_waiting = script.block("take_node")
     run = await scripted.start()
     await asyncio.wait_for(is_waiting.wait(), 60)
-    script.answers["preflight"] = Preflighted(plan=dead_node(can_move=False))
+    script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=False))
     script.release("take_node")
     await asked(run)
-    script.answers["preflight"] = Preflighted(plan=PLAN)
+    script.answers["preflight"] = PreflightResult(plan=PLAN)
     await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
     assert (await run.result()).outcome == "replaced"
 

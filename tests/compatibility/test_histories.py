@@ -36,7 +36,7 @@ WORKFLOWS = {
     "DeliverAudit": "workflows.telling",
     "ReplaceFailedReplicas": "workflows.replace_failed_replicas",
     "DiscoverEtcd": "workflows.discover",
-    "SurveyEtcd": "workflows.survey",
+    "SurveyEtcd": "workflows.survey_etcd",
 }
 OUTCOMES = ("planned", "replaced", "refused", "declined", "rolled_back", "left_incomplete")
 FIRST_FEATURES = {
@@ -55,14 +55,14 @@ class Replay(Interceptor):
     """Notes the activities that a replay orders, and how it ends."""
 
     def begin(self):
-        self.orders, self.task_queue, self.end, self.in_sandbox = [], "", None, False
+        self.inputs, self.task_queue, self.end, self.in_sandbox = [], "", None, False
 
     def workflow_interceptor_class(self, input):
         replay = self
 
         class Outbound(WorkflowOutboundInterceptor):
             def start_activity(self, input):
-                replay.orders.append(input)
+                replay.inputs.append(input)
                 return super().start_activity(input)
 
         class Inbound(WorkflowInboundInterceptor):
@@ -122,7 +122,7 @@ def changed_orders(history, replay, codec):
     """What a released activity would miss, and errors that are retried now and were not."""
     (started,) = attributes(history, "workflow_execution_started")
     for released in attributes(history, "activity_task_scheduled"):
-        name, now = released.activity_type.name, replay.orders[int(released.activity_id) - 1]
+        name, now = released.activity_type.name, replay.inputs[int(released.activity_id) - 1]
         queue = released.task_queue.name.removeprefix(started.task_queue.name)
         if (now.task_queue or replay.task_queue).removeprefix(replay.task_queue) != queue:
             yield f"{name} is ordered on {now.task_queue}"
@@ -206,18 +206,18 @@ async def test_each_change_is_named(histories, codec):
         each for each in histories[RELEASES[0]].values() if "ReplaceEtcdReplica rolled_back" in features(each)
     )
     swapped, other = copy.deepcopy(released), copy.deepcopy(released)
-    first, second, *_ = (order.activity_type for order in attributes(swapped, "activity_task_scheduled"))
+    first, second, *_ = (input.activity_type for input in attributes(swapped, "activity_task_scheduled"))
     first.name, second.name = second.name, first.name
     async for _, error, _ in replayed([swapped], codec):
         assert isinstance(error, workflow.NondeterminismError)
 
     (failed,) = attributes(other, "workflow_execution_failed")
     failed.failure.application_failure_info.type = "Reverted"
-    order, *_ = attributes(other, "activity_task_scheduled")
-    order.retry_policy.non_retryable_error_types.append("Changed")
+    input, *_ = attributes(other, "activity_task_scheduled")
+    input.retry_policy.non_retryable_error_types.append("Changed")
     async for _, error, replay in replayed([other], codec):
         assert error is None
         assert [line.rpartition(" ")[2] for line in changed_end(other, replay, codec)] == ["Reverted"]
-        assert f"{order.activity_type.name} is retried after Changed" in changed_orders(other, replay, codec)
-        replay.orders[0].args = [{}]
+        assert f"{input.activity_type.name} is retried after Changed" in changed_orders(other, replay, codec)
+        replay.inputs[0].args = [{}]
         assert [line for line in changed_orders(other, replay, codec) if line.endswith("is missing")]

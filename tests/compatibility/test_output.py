@@ -13,9 +13,9 @@ from replace_etcd.cli import app
 from replace_etcd.cli.commands import doctor, follow, lab, take_over
 from replace_etcd.cli.exits import exit_code
 from replace_etcd.cli.json_output import ended_run
-from replace_etcd.models.diagnosis import Diagnosis
+from replace_etcd.models.doctor import DoctorReport
+from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.plan import Check
-from replace_etcd.models.restoring import RestoreResult
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal.replacements import Ending
 from tests.compatibility.kept import RELEASES, stored_by
@@ -65,7 +65,7 @@ def test_doctor_has_the_fields_that_it_had():
         "evidence": "missing: patch nodes",
         "way_out": "grant it",
     }
-    diagnosis = Diagnosis(host="worker-0", version="0.1.0", made_at=datetime.now(UTC))
+    diagnosis = DoctorReport(host="worker-0", version="0.1.0", made_at=datetime.now(UTC))
     released = {
         "address": "temporal:7233",
         "namespace": "default",

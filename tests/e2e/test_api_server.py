@@ -17,7 +17,7 @@ import pytest
 from lab.client import LabClient
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
-from replace_etcd.kubernetes.nodes import node_is_ready
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from tests.support.attack import attack, newer_etcd
 from tests.support.busy_api_server import too_busy_for
 from tests.support.faults.proxy import Rule, drop_in_the_middle, on

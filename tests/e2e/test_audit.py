@@ -11,7 +11,7 @@ import pytest
 from lab.options import LabOptions
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.store import AuditStore
-from replace_etcd.audit.views import ReplacementView, Story
+from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.cluster import EVENT, PDB
 from replace_etcd.models.result import Outcome
 from tests.support.afterwards import BLOCKING
@@ -25,7 +25,7 @@ def settings(directory: Path, **more: str) -> dict[str, str]:
     return {"REPLACE_ETCD_AUDIT": audit, "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "1", **more}
 
 
-async def recorded(store: AuditStore, run_id: str, outcome: Outcome) -> Story:
+async def recorded(store: AuditStore, run_id: str, outcome: Outcome) -> ReplacementDetails:
     """The story, once the end is recorded."""
     async with asyncio.timeout(WITHIN):
         while True:

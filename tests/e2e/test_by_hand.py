@@ -24,7 +24,7 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, CommandResult
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import Outcome, ReplacementResult

@@ -7,7 +7,7 @@ import pytest
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.options import LabOptions
 from replace_etcd.cluster import CONFIG_MAP, PDB, POD, Object
-from replace_etcd.kubernetes.config_maps import names_in
+from replace_etcd.kubernetes.shapes.config_maps import names_in
 from replace_etcd.models.result import Outcome
 from tests.support.afterwards import BLOCKING
 from tests.support.scene import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of

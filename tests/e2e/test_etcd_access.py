@@ -77,8 +77,8 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
         await scene.lab.destroy("kube-etcd-1", "corrupt-wal")
         result = await scene.result(await scene.start())
     assert result.outcome == "replaced", result.reason
-    assert result.plan.pins.etcdctl.endpoint == "https://{pod}.kube-etcd:2379"
-    assert result.plan.pins.etcdctl.cert == f"{FILES}/server.pem"
+    assert result.plan.target.etcdctl.endpoint == "https://{pod}.kube-etcd:2379"
+    assert result.plan.target.etcdctl.cert == f"{FILES}/server.pem"
     assert result.snapshot is not None
 
 

@@ -11,7 +11,7 @@ from lab.options import LabOptions
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
-from replace_etcd.kubernetes.etcdctl_access import documented_access
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
@@ -126,18 +126,18 @@ async def no_peer_url_in_the_template(look):
 
     async with arguments(look, neither):
         plan = await look.plan()
-    assert plan.pins is None or plan.pins.peer_urls == [PEER_URL], plan.refusals
+    assert plan.target is None or plan.target.peer_urls == [PEER_URL], plan.refusals
     assert f"={PEER_URL}" in way_out(plan, "--initial-cluster")
 
 
 async def added_and_never_started(look):
     await typed(look.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", "--learner")
     plan = await look.plan()
-    assert plan.pins is not None, plan.refusals
+    assert plan.target is not None, plan.refusals
     added = (await members(look.cluster))[PEER_URL]
     assert plan.resume.step is Phase.CLEANING
     assert f"learner {added.id} was added for {FAILED} and never started" in said_of(plan, "resume")[1]
-    assert plan.pins.added_member_id == added.id
+    assert plan.target.added_member_id == added.id
 
 
 @pytest.mark.needs("time")
@@ -158,7 +158,7 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kin
 
 
 @pytest.mark.needs("time", "kubectl")
-@carries_out("preflight.failed_member._one_at_a_time")
+@carries_out("preflight.members.failed_member._one_at_a_time")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
     async with scene_of(LabOptions(members=5, shapes=("on-delete",)), tmp_path) as scene:

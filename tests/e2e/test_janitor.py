@@ -14,8 +14,8 @@ from temporalio.service import RPCError, RPCStatusCode
 from lab.options import LabOptions
 from lab.temporal_server import running_temporal
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB
+from replace_etcd.models.janitor import JanitorAction, Restored, RestoreResult
 from replace_etcd.models.record import Record
-from replace_etcd.models.restoring import Restored, RestoreResult, Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.afterwards import BLOCKING, nothing_left_behind
 from tests.support.janitor import CHILD, TYPE, restore
@@ -68,9 +68,9 @@ async def sweep(client: Client, workflow_id: str) -> RestoreResult:
     return result
 
 
-async def next_verdicts(client: Client, count: int) -> list[Verdict]:
+async def next_verdicts(client: Client, count: int) -> list[JanitorAction]:
     """What the next sweeps say."""
-    found: list[Verdict] = []
+    found: list[JanitorAction] = []
     async with asyncio.timeout(WITHIN):
         async for record in sweeps(client):
             found.append(record.verdict)
@@ -151,12 +151,12 @@ async def test_a_run_terminated_after_the_removal_rests_safely_and_is_resumed(tm
 async def test_a_run_that_lives_or_was_reset_is_not_touched(tmp_path: Path) -> None:
     async with scene_of(LabOptions(), tmp_path, **EVERY_SECOND) as scene:
         run = await draining(scene)
-        assert set(await next_verdicts(scene.client, 3)) == {Verdict.RUNNING}
+        assert set(await next_verdicts(scene.client, 3)) == {JanitorAction.RUNNING}
         again = await reset(scene, run)
         first = scene.client.get_workflow_handle(run.id, run_id=run.first_execution_run_id)
         assert (await first.describe()).status is WorkflowExecutionStatus.TERMINATED
         await scene.reach(again, "drain_node")
-        assert set(await next_verdicts(scene.client, 3)) == {Verdict.RUNNING}
+        assert set(await next_verdicts(scene.client, 3)) == {JanitorAction.RUNNING}
         assert await is_mid_way(scene)
         await scene.cluster.delete(
             PDB,
@@ -176,7 +176,7 @@ async def test_the_record_of_another_temporal_is_left_until_a_person_says_why_no
         await run.terminate("its server is about to go")
         before = await the_record(scene)
         async with elsewhere(scene, tmp_path) as other:
-            assert set(await next_verdicts(other, 3)) == {Verdict.UNKNOWN}
+            assert set(await next_verdicts(other, 3)) == {JanitorAction.UNKNOWN}
             assert await is_mid_way(scene)
             assert (await the_record(scene)).chain == before.chain
             assert (await restore(other)).outcome is None

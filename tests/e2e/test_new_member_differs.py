@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from replace_etcd.cluster import POD
-from replace_etcd.kubernetes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from tests.support.attack import FAILED, SETTINGS, arrived, attack, until
 from tests.support.faults.proxy import Held, Rule, on

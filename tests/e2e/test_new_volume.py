@@ -13,9 +13,9 @@ from lab.models import LabStatus
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
-from replace_etcd.kubernetes.storage import KEPT_FOR
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
-from replace_etcd.preflight.rights import Right, new_volume_rights
+from replace_etcd.preflight.credentials.rights import Right, new_volume_rights
 from tests.support.deleted_node import delete_node
 from tests.support.holds import asked
 from tests.support.janitor import restore

@@ -49,8 +49,8 @@ async def test_looking_changes_nothing_and_refusals_name_their_evidence(tmp_path
         planned = await scene.result(await scene.start(dry_run=True))
         assert planned.outcome is Outcome.PLANNED
         assert planned.plan is not None
-        assert planned.plan.pins is not None
-        assert planned.plan.pins.replica == "kube-etcd-1"
+        assert planned.plan.target is not None
+        assert planned.plan.target.replica == "kube-etcd-1"
         assert {check.verdict for check in planned.plan.checks} <= {Verdict.OK, Verdict.WARN}
         evicted = {pod.name for pod in planned.plan.drained if pod.evict}
         kept = {pod.name: pod.reason for pod in planned.plan.drained if not pod.evict}

@@ -15,10 +15,10 @@ from temporalio.client import WorkflowFailureError
 from lab.fixture.names import OTHER_NAMESPACE
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.kubernetes.flag_in_config_map import COPY_OF, copy_name
+from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copy_name
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome
-from replace_etcd.preflight.rights import (
+from replace_etcd.preflight.credentials.rights import (
     Right,
     copy_rights,
     event_rights,
@@ -169,7 +169,7 @@ async def test_without_any_one_right_the_preflight_names_it(
                 await who.write(without(role, right))
                 await until(partial(_is, who, right, allowed=False))
                 plan = await who.plan(drain=drain)
-                assert plan.pins is None, right
+                assert plan.target is None, right
                 assert permissions(plan).evidence == f"missing: {right}"
                 await who.write(role)
                 await until(partial(_is, who, right, allowed=True))
@@ -183,7 +183,7 @@ def _wider(right: Right) -> set[Right]:
 
 
 async def _goes(who: Identity, drain: str) -> bool:
-    return (await who.plan(drain=drain)).pins is not None
+    return (await who.plan(drain=drain)).target is not None
 
 
 async def _is(who: Identity, right: Right, *, allowed: bool) -> bool:

@@ -95,10 +95,10 @@ async def test_every_refusal_is_shown_at_once_and_is_gone_once_it_is_mended(
 
 async def nothing_stands_against_it(look: Looking) -> None:
     plan = await look.plan()
-    assert plan.pins is not None, plan.refusals
-    assert plan.pins.node_ready
-    assert plan.pins.node_lease == ""
-    assert not plan.pins.volume_can_move
+    assert plan.target is not None, plan.refusals
+    assert plan.target.node_ready
+    assert plan.target.node_lease == ""
+    assert not plan.target.volume_can_move
     said = {check.name: check for check in plan.checks}
     assert set(said) == EXPECTED
     assert {name for name, check in said.items() if check.verdict is WARN} <= {
@@ -139,7 +139,7 @@ async def what_is_no_reason_to_refuse_is_a_warning(look: Looking, tmp_path: Path
     ):
         await until_blocked(look)
         plan = await look.plan({"snapshot_dir": tmp_path}, require_snapshot=True, force_drain=True)
-    assert plan.pins is not None, plan.refusals
+    assert plan.target is not None, plan.refusals
     assert said_of(plan, "no upgrade")[0] is WARN
     assert said_of(plan, "snapshot")[0] is OK
     verdict, evidence = said_of(plan, "drain")
@@ -181,35 +181,35 @@ async def a_drain_that_would_harm_others_is_refused(look: Looking) -> None:
 async def a_replacement_beside_others_that_ail_is_not(look: Looking) -> None:
     """A dead node breaks one member of many user clusters: one of them has to be the first."""
     plan = await look.plan({"own_pod": "kube-controller-manager-0"}, drain="replica")
-    assert plan.pins is not None, plan.refusals
+    assert plan.target is not None, plan.refusals
     assert said_of(plan, "other user clusters")[0] is WARN
     assert plan.drained == []
 
 
 async def a_world_that_holds_still_is_told_from_one_that_moved(look: Looking) -> None:
-    pins = await look.pins()
+    target = await look.target()
 
     async def edit(flag: str, strategy: Any) -> None:
-        values = {pins.flag.path: flag, "/spec/updateStrategy": strategy}
+        values = {target.flag.path: flag, "/spec/updateStrategy": strategy}
         patch = [{"op": "replace", "path": path, "value": value} for path, value in values.items()]
         await look.admin.patch("statefulsets", "kube-etcd", patch, NAMESPACE)
 
     async def recheck() -> None:
-        await recheck_before_change(look.tools(), look.survivors(), pins, moment=Moment.EVICTION)
+        await recheck_before_change(look.tools(), look.survivors(), target, moment=Moment.EVICTION)
 
     with pytest.raises(PreconditionFailed, match="reverted the edit"):
         await recheck()
-    await edit(pins.flag.existing, {"type": "OnDelete"})
+    await edit(target.flag.existing, {"type": "OnDelete"})
     await recheck()
     stop = named("replace-etcd-stop") | {"data": {"reason": "bad firmware"}}
-    claim = {"name": "data", "persistentVolumeClaim": {"claimName": pins.claim}}
+    claim = {"name": "data", "persistentVolumeClaim": {"claimName": target.claim}}
     debug = pod_on(NODES[1], "debug", volumes=[claim], terminationGracePeriodSeconds=1)
     async with there_is(look, "configmaps", stop, "kube-system"), there_is(look, "pods", debug, NAMESPACE):
         with pytest.raises(PreconditionFailed) as caught:
             await recheck()
     assert "bad firmware" in str(caught.value)
-    assert f"pod debug uses {pins.claim}" in str(caught.value)
-    await edit(pins.flag.original, pins.update_strategy)
+    assert f"pod debug uses {target.claim}" in str(caught.value)
+    await edit(target.flag.original, target.update_strategy)
 
 
 async def somebody_applies_the_strategy(look: Looking) -> None:
@@ -225,7 +225,7 @@ async def somebody_applies_the_strategy(look: Looking) -> None:
 
     await apply("helm")  # by a person, who does not do so again by itself
     plan = await look.plan()
-    assert plan.pins is not None, plan.refusals
+    assert plan.target is not None, plan.refusals
     assert said_of(plan, "no other manager") == (WARN, "helm applies /spec/updateStrategy")
     await apply("gitops")
     plan = await look.plan()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from replace_etcd.etcd.etcdctl import etcdctl as command
-from replace_etcd.kubernetes.etcdctl_access import documented_access
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
 from tests.support.meddling import (

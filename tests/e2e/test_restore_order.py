@@ -20,7 +20,7 @@ from lab.fixture.names import SECRET
 from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cluster import STATEFUL_SET
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.restore_script import IMAGE, SCRIPT, saved_from, typed
 from tests.support.scene import NAMESPACE

@@ -127,8 +127,8 @@ async def test_a_shape_that_is_not_carried_out_is_refused(kubernetes: str) -> No
         await a_pod_that_could_start_elsewhere(look, own)
         await everything_at_once(look, own)
         plan = await look.plan()
-        assert plan.pins is not None, plan.refusals
-        assert plan.pins.update_strategy == {"type": "OnDelete"}
+        assert plan.target is not None, plan.refusals
+        assert plan.target.update_strategy == {"type": "OnDelete"}
         await an_admission_that_refuses(look)
         await a_flag_that_an_edit_does_not_reach(look)
 

@@ -29,18 +29,18 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cluster import CONFIG_MAP, CommandResult
 from replace_etcd.errors import LockLost, OutcomeUnknown, PreconditionFailed, SnapshotDamaged, SnapshotRefused
-from replace_etcd.kubernetes.admin_cluster import KubernetesCluster, connect
-from replace_etcd.kubernetes.utility_pod import CONTAINER
-from replace_etcd.models.orders import Order, SnapshotOrder, SnapshotTaken
+from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster, connect
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Snapshot
+from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_bench import IDENTITY, Bench
 from tests.support.scene import NAMESPACE, REAL, as_asked, replaced, scene_of
-from tests.support.script import PINS
+from tests.support.script import TARGET
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.needs("namespaces")]
 FAILED, NODE, POD = "kube-etcd-1", "node-2", "etcd-utility-1"
@@ -65,13 +65,13 @@ class PreparedSnapshot:
         *,
         attempt: int = 1,
         environment: ActivityEnvironment | None = None,
-        **order: Any,
+        **input: Any,
     ) -> SnapshotTaken:
         """One attempt of the step, on a worker that keeps snapshots in this directory."""
         environment = environment or ActivityEnvironment()
         environment.info = replace(environment.info, attempt=attempt, scheduled_time=datetime.now(UTC))
         tools = replace(self.bench.tools, settings=Settings(snapshot_dir=directory))
-        given = self.bench.order(SnapshotOrder, **({"utility_uid": self.utility_uid} | order))
+        given = self.bench.input(SnapshotInput, **({"utility_uid": self.utility_uid} | input))
         taken: SnapshotTaken = await environment.run(SnapshotActivities(tools).take_snapshot, given)
         return taken
 
@@ -101,15 +101,17 @@ async def prepared_snapshot(options: LabOptions) -> AsyncIterator[PreparedSnapsh
         cluster = await connect(str(lab.kubeconfig), None)
         try:
             await lab.destroy(FAILED, "corrupt-wal")
-            bench = Bench(cluster, PINS)
+            bench = Bench(cluster, TARGET)
             bench.tools = Toolbox(cluster, Settings(), IDENTITY, bench.runs)
-            looked = await ActivityEnvironment().run(
+            preflight_result = await ActivityEnvironment().run(
                 PreflightActivities(bench.tools).preflight, ReplacementRequest(user_cluster=NAMESPACE)
             )
-            assert looked.plan.pins is not None, looked.plan.refusals
-            bench.pins = looked.plan.pins
+            assert preflight_result.plan.target is not None, preflight_result.plan.refusals
+            bench.target = preflight_result.plan.target
             await bench.claim()
-            ready = await bench.run(UtilityPodActivities(bench.tools).create_utility_pod, bench.order(Order))
+            ready = await bench.run(
+                UtilityPodActivities(bench.tools).create_utility_pod, bench.input(StepInput)
+            )
             yield PreparedSnapshot(lab, cluster, bench, ready.uid)
         finally:
             await cluster.close()

@@ -5,8 +5,8 @@ import pytest
 from lab.fixture import facts_of
 from lab.options import LabOptions
 from replace_etcd.cluster import POD
-from replace_etcd.kubernetes import trial_pod
-from replace_etcd.preflight import utility_image
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.preflight.pods import utility_image
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.other_objects import pod_on
 from tests.support.preflight_in_lab import looking
@@ -31,7 +31,7 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
         async def tried(image, **fields):
             plan = await look.plan({"utility_image": image}, **fields)
             (check,) = [each for each in plan.checks if each.name == utility_image.NAME]
-            assert (plan.pins is None) == (check.verdict == "refuse")
+            assert (plan.target is None) == (check.verdict == "refuse")
             return check
 
         await look.lab.destroy(facts_of(options).replicas(3)[1], "corrupt-wal")
@@ -44,8 +44,8 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
             assert await pods() == before
         assert "a start tries it" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
 
-        pins = (await look.plan({"utility_image": NOT_PULLED}, dry_run=True)).pins
-        left_by_a_killed_worker = trial_pod.trial_pod(pins, Settings())
+        target = (await look.plan({"utility_image": NOT_PULLED}, dry_run=True)).target
+        left_by_a_killed_worker = trial_pod.trial_pod(target, Settings())
         await look.cluster.create(POD, left_by_a_killed_worker, NAMESPACE)
         assert (await tried(PUBLIC_UTILITY_IMAGE)).verdict == "ok"
         assert await pods() == before
@@ -54,7 +54,7 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
         slow = await tried(PUBLIC_UTILITY_IMAGE)
         assert (slow.verdict, await pods()) == ("warn", before)
 
-        of_somebody_else = pod_on(pins.node, "etcd-utility-trial")
+        of_somebody_else = pod_on(target.node, "etcd-utility-trial")
         await look.cluster.create(POD, of_somebody_else, NAMESPACE)
         assert "already exists" in (await tried(PUBLIC_UTILITY_IMAGE)).evidence
         assert await pods() == before | {"etcd-utility-trial"}

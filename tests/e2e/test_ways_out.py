@@ -7,7 +7,7 @@ import pytest
 from lab import fixture
 from lab.fixture.names import DATA_DIRECTORY, claim_of, node_of
 from lab.options import LabOptions
-from replace_etcd.kubernetes.headless_service import way_to_restore, widen_by_kubectl
+from replace_etcd.kubernetes.edits.headless_service import way_to_restore, widen_by_kubectl
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
@@ -19,7 +19,7 @@ from tests.support.other_objects import named, pod_on
 from tests.support.preflight_in_lab import looking
 from tests.support.records import record
 from tests.support.scene import NAMESPACE, REAL, nothing_lost, replaced, scene_of
-from tests.support.script import PINS
+from tests.support.script import TARGET
 from tests.support.waiting import until
 from tests.support.way_out import carries_out, carry_out, check_of, paste
 from tests.support.way_out_table import HELD_BACK, ON_DELETE, Bench, Row, judged_bench, play
@@ -153,16 +153,16 @@ async def fleet_is_stopped(bench):
 
 
 async def record_is_taken_by_hand(bench):
-    ended = record(Phase.PROTECTING, pins=None, backup=None, outcome=Outcome.INTERRUPTED)
+    ended = record(Phase.PROTECTING, target=None, backup=None, outcome=Outcome.INTERRUPTED)
     await bench.create(
         "configmaps", named(RECORD) | {"data": ended.to_data() | {"taken-over-by-hand": "ann"}}
     )
 
 
 async def record_of_a_deleted_etcd(bench):
-    pins = PINS.model_copy(update={"replica": "gone-1"})
+    target = TARGET.model_copy(update={"replica": "gone-1"})
     await bench.create(
-        "configmaps", named(RECORD) | {"data": record(pins=pins, outcome=Outcome.INTERRUPTED).to_data()}
+        "configmaps", named(RECORD) | {"data": record(target=target, outcome=Outcome.INTERRUPTED).to_data()}
     )
 
 
@@ -214,34 +214,47 @@ async def claim_is_being_deleted(bench):
 
 
 QUICK = [
-    Row("preflight.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
-    Row("preflight.rollout._way_back", "no rollout", template_that_no_pod_has),
+    Row("preflight.stateful_set.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
+    Row("preflight.stateful_set.rollout._way_back", "no rollout", template_that_no_pod_has),
 ]
 OTHERS = [
     Row(
-        "preflight.membership.refuse_members_without_pod",
+        "preflight.members.membership.refuse_members_without_pod",
         "every member has a pod",
         learner_without_a_pod,
         begins_whole=True,
     ),
-    Row("preflight.recent_starts.check_starts", "survivors' last start", as_it_is, only_reads=True),
-    Row("preflight.etcd_start._set_once", "etcd options", flag_and_variable),
-    Row("preflight.etcd_start._set_once", "etcd options", flag_and_config_map),
-    Row("preflight.etcd_start._list_variables", "etcd options", variables_of_a_secret, only_reads=True),
-    Row("preflight.etcd_start._other_membership_changes", "membership", init_container_rejoins),
+    Row("preflight.members.recent_starts.check_starts", "survivors' last start", as_it_is, only_reads=True),
+    Row("preflight.stateful_set.etcd_start._set_once", "etcd options", flag_and_variable),
+    Row("preflight.stateful_set.etcd_start._set_once", "etcd options", flag_and_config_map),
+    Row(
+        "preflight.stateful_set.etcd_start._list_variables",
+        "etcd options",
+        variables_of_a_secret,
+        only_reads=True,
+    ),
+    Row("preflight.stateful_set.etcd_start._other_membership_changes", "membership", init_container_rejoins),
     Row("preflight.objects._set_flag", FLAG, no_flag),
     Row("preflight.objects._set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"),
-    Row("preflight.membership._set_initial_cluster", "--initial-cluster", initial_cluster_lacks_a_member),
-    Row("preflight.new_member._probes", "probes of new pods", impatient_probe),
-    Row("preflight.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
-    Row("preflight.managers._remove_ownership", "no other manager", controller_applies_the_strategy),
+    Row(
+        "preflight.members.membership._set_initial_cluster",
+        "--initial-cluster",
+        initial_cluster_lacks_a_member,
+    ),
+    Row("preflight.stateful_set.new_member._probes", "probes of new pods", impatient_probe),
+    Row("preflight.stateful_set.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
+    Row(
+        "preflight.stateful_set.field_managers._remove_ownership",
+        "no other manager",
+        controller_applies_the_strategy,
+    ),
     Row("preflight.objects._refuse_too_few", "StatefulSet", scaled_to_two),
     Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
-    Row("preflight.resume._give_back", "no other replacement", record_is_taken_by_hand),
+    Row("preflight.members.resume._give_back", "no other replacement", record_is_taken_by_hand),
 ]
 SLOW = [
-    Row("preflight.image_scripts._check_hooks", "preStop hook", hook_removes_the_member),
+    Row("preflight.stateful_set.image_scripts._check_hooks", "preStop hook", hook_removes_the_member),
     Row(
         "diagnosis.remedies._after_edit",
         "cause of the failure",
@@ -249,18 +262,18 @@ SLOW = [
         editor="/- --no-such-option/d",
     ),
     Row(
-        "kubernetes.missing_pod.way_to_create",
+        "kubernetes.pods.missing_pod.way_to_create",
         "every replica has a pod",
         pod_is_not_admitted,
         repair=admit_pods,
     ),
     Row("preflight.node.find_node", "no cordon", node_is_cordoned),
-    Row("preflight.new_pod._way_onto", "scheduling of the new pod", node_is_tainted),
-    Row("preflight.new_pod._check_old_pod", "end of the old pod", pod_has_a_finalizer),
-    Row("preflight.new_pod._check_scheduler", "scheduler of the new pod", scheduling_gate),
+    Row("preflight.pods.new_pod._way_onto", "scheduling of the new pod", node_is_tainted),
+    Row("preflight.pods.new_pod._check_old_pod", "end of the old pod", pod_has_a_finalizer),
+    Row("preflight.pods.new_pod._check_scheduler", "scheduler of the new pod", scheduling_gate),
     Row("preflight.node._alone", "no other pod on the volume", another_pod_on_the_volume),
     Row("preflight.node._utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
-    Row("preflight.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted),
+    Row("preflight.storage.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted),
 ]
 
 
@@ -308,14 +321,18 @@ async def name_of_the_copy_is_taken(bench):
 
 WITH_A_CONFIG_MAP = [
     Row(
-        "preflight.etcd_start._remove_flags",
+        "preflight.stateful_set.etcd_start._remove_flags",
         "etcd options",
         flag_for_a_variable_in_use,
         editor="/- --data-dir=/d",
     ),
-    Row("preflight.etcd_start._unforce_config_map", "--force-new-cluster", config_map_forces_a_new_cluster),
+    Row(
+        "preflight.stateful_set.etcd_start._unforce_config_map",
+        "--force-new-cluster",
+        config_map_forces_a_new_cluster,
+    ),
     Row("preflight.objects._set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
-    Row("preflight.membership._set_initial_cluster", "--initial-cluster", config_map_lacks_a_member),
+    Row("preflight.members.membership._set_initial_cluster", "--initial-cluster", config_map_lacks_a_member),
     Row("preflight.objects._delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
 ]
 
@@ -331,11 +348,11 @@ async def test_each_way_out_for_options_in_a_config_map(tmp_path, kubernetes):
 async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, shapes=("network-disks",), spare_nodes=1)
     async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
-        await play(bench, [Row("preflight.placement._report", "start elsewhere", as_it_is)])
+        await play(bench, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
 
 
 @pytest.mark.needs("time")
-@carries_out("preflight.failed_member._has_peer_url")
+@carries_out("preflight.members.failed_member._has_peer_url")
 async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, kubernetes):
     """The template names no peer URL, and those of the survivors follow no common pattern."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
@@ -356,7 +373,7 @@ async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, 
 
 
 @pytest.mark.needs("time")
-@carries_out("preflight.survivors.check_statuses")
+@carries_out("preflight.members.survivors.check_statuses")
 async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path, kubernetes):
     """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", members=5)
@@ -392,7 +409,7 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path,
 
 
 @pytest.mark.needs("time")
-@carries_out("preflight.image_scripts._set")
+@carries_out("preflight.stateful_set.image_scripts._set")
 async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
     async with looking(LabOptions(kubernetes=kubernetes, shape="bitnami")) as look:
         kubectl = Kubectl(look.lab.kubeconfig, NAMESPACE, tmp_path)
@@ -404,7 +421,7 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
         await carry_out(await look.plan(), "scripts of the image", look.lab.kubeconfig, tmp_path)
 
         async def is_accepted():
-            return (await look.plan()).pins is not None
+            return (await look.plan()).target is not None
 
         await until(is_accepted)
         assert (await kubectl.get("statefulset", "etcd"))["spec"]["updateStrategy"] == ON_DELETE
@@ -413,7 +430,9 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
 
 
 @pytest.mark.needs("time")
-@carries_out("preflight.rollout._stop_rollout", "kubernetes.headless_service.way_to_restore")
+@carries_out(
+    "preflight.stateful_set.rollout._stop_rollout", "kubernetes.edits.headless_service.way_to_restore"
+)
 async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, kubernetes):
     """The controller is stopped at the moment before it would delete kube-etcd-2."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
@@ -429,17 +448,17 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, k
         await bench.settled()
         assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
 
-        pins = (await bench.look.pins()).model_copy(update={"service_to_widen": "kube-etcd"})
-        await paste([widen_by_kubectl(pins), *way_to_restore(pins).commands], kubeconfig, tmp_path)
+        target = (await bench.look.target()).model_copy(update={"service_to_widen": "kube-etcd"})
+        await paste([widen_by_kubectl(target), *way_to_restore(target).commands], kubeconfig, tmp_path)
         assert (
             "publishNotReadyAddresses"
             not in (await bench.admin.get("services", "kube-etcd", NAMESPACE))["spec"]
         )
-        await bench.look.pins()
+        await bench.look.target()
 
 
 @pytest.mark.needs("time")
-@carries_out("preflight.resume._wait_or_cancel", "preflight.objects._finish_first")
+@carries_out("preflight.members.resume._wait_or_cancel", "preflight.objects._finish_first")
 async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
     async with scene_of(LabOptions(kubernetes=kubernetes), tmp_path) as scene:
         kubeconfig, address = scene.lab.kubeconfig, scene.client.service_client.config.target_host
@@ -465,11 +484,15 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
 
         await until(is_cancelled, 240)
         await let_it_drain(scene)
-        pins = (await plan_of_another_run(dry_run=True)).pins
-        assert pins is not None
+        target = (await plan_of_another_run(dry_run=True)).target
+        assert target is not None
 
         unfinished = record(
-            Phase.PROTECTING, pins=pins, member_id=pins.member_id, backup=None, outcome=Outcome.INTERRUPTED
+            Phase.PROTECTING,
+            target=target,
+            member_id=target.member_id,
+            backup=None,
+            outcome=Outcome.INTERRUPTED,
         )
         other = await kubectl.get("statefulset", "kube-etcd")
         for body in (

@@ -16,17 +16,17 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cluster import AdminCluster, CommandResult
 from replace_etcd.errors import PreconditionFailed
-from replace_etcd.kubernetes.admin_cluster import connect
-from replace_etcd.kubernetes.utility_pod import CONTAINER
-from replace_etcd.kubernetes.wipe import WIPE
-from replace_etcd.models.orders import Order, UtilityPodOrder
+from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.kubernetes.pods.wipe import WIPE
+from replace_etcd.models.steps import StepInput, UtilityPodInput
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_bench import Bench
 from tests.support.scene import NAMESPACE, as_asked
-from tests.support.script import PINS
+from tests.support.script import TARGET
 
-LAB_PINS = PINS.model_copy(update={"certificates_secret": "kube-etcd-certs-7b9c5d"})
+LAB_TARGET = TARGET.model_copy(update={"certificates_secret": "kube-etcd-certs-7b9c5d"})
 TOOLS_WITHOUT_FLOCK = "for t in sh mv rm find stat mkdir; do ln -sf $(command -v $t) /tmp/$t; done"
 
 
@@ -82,10 +82,10 @@ async def cluster(lab_options: LabOptions) -> AsyncIterator[AdminCluster]:
 
 async def beside(cluster: AdminCluster) -> Beside:
     """Put a utility Pod beside kube-etcd-1, which runs."""
-    bench = Bench(cluster, LAB_PINS)
+    bench = Bench(cluster, LAB_TARGET)
     bench.tools = Toolbox(cluster, Settings(), TemporalIdentity("temporal-1", "default"), bench.runs)
     await bench.claim()
-    ready = await bench.run(UtilityPodActivities(bench.tools).create_utility_pod, bench.order(Order))
+    ready = await bench.run(UtilityPodActivities(bench.tools).create_utility_pod, bench.input(StepInput))
     return Beside(bench, ready.uid, ready.member_inode)
 
 
@@ -110,7 +110,7 @@ async def test_the_wipe_refuses_itself_wherever_it_could_harm(cluster: AdminClus
     assert "member" in await pod.files()
 
     activities = DataDirectoryActivities(pod.bench.tools)
-    order = pod.bench.order(UtilityPodOrder, utility_uid=pod.uid, member_inode=pod.inode)
+    input = pod.bench.input(UtilityPodInput, utility_uid=pod.uid, member_inode=pod.inode)
     with pytest.raises(PreconditionFailed, match="is still listed with this name"):
-        await pod.bench.run(activities.clean_data_directory, order)
+        await pod.bench.run(activities.clean_data_directory, input)
     assert "member" in await pod.files()

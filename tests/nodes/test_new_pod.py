@@ -253,7 +253,7 @@ exec etcd
 """
 
 
-@carries_out("preflight.image_scripts._set")
+@carries_out("preflight.stateful_set.image_scripts._set")
 @pytest.mark.parametrize("kind", ["plain", "state-in-config-map", "entrypoint-adds"])
 async def test_a_chart_with_the_state_new_keeps_its_member(stage, kind):
     await stage.reset()
@@ -285,6 +285,6 @@ async def test_a_chart_with_the_state_new_keeps_its_member(stage, kind):
         await carry_out(stage, check)
     result = await run(stage, user_cluster="vault")
     assert result.outcome == "replaced", (result.reason, result.plan.refusals)
-    assert result.plan.pins.joins_by_itself is (kind == "entrypoint-adds")
+    assert result.plan.target.joins_by_itself is (kind == "entrypoint-adds")
     assert "kept" in await etcdctl("vault-1", "get", "key", "--consistency=s")
     assert survivors == [(await stage.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")]

@@ -76,7 +76,7 @@ async def assert_promises_kept(stage, situation, played, before):
     assert broken_promises(situation, played, before, await stage.lab.evidence()) == []
 
 
-@carries_out("kubernetes.stateful_set.way_to_roll_out")
+@carries_out("kubernetes.edits.stateful_set.way_to_roll_out")
 @pytest.mark.parametrize("situation", STANDING, ids=lambda each: each.name)
 async def test_the_member_is_replaced_and_the_result_continues_the_rollout(stage, situation):
     await produce(stage, situation)

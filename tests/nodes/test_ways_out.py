@@ -43,13 +43,13 @@ async def test_the_commands_of_the_diagnosis_bring_the_member_back(stage, situat
     await until_nothing_is_to_be_replaced(stage, situation, before)
 
 
-@carries_out("preflight.failed_member._nothing_to_replace")
+@carries_out("preflight.members.failed_member._nothing_to_replace")
 async def test_the_record_of_an_interrupted_run_is_closed_once_the_member_has_recovered(stage):
     situation = Situation("recovers", failures.damaged("hang"))
     await produce(stage, situation)
-    pins = (await plan_of(stage)).pins
+    target = (await plan_of(stage)).target
     left = record(
-        Phase.PROTECTING, pins=pins, member_id=pins.member_id, backup=None, outcome=Outcome.INTERRUPTED
+        Phase.PROTECTING, target=target, member_id=target.member_id, backup=None, outcome=Outcome.INTERRUPTED
     )
     await stage.kube.create(
         "configmaps", named("kube-etcd-replacement") | {"data": left.to_data()}, NAMESPACE

@@ -18,7 +18,7 @@ import yaml
 from lab.binaries import control_plane_folder
 from lab.pki import AdminPki
 from replace_etcd.api.settings import ApiSettings
-from replace_etcd.preflight.rights import (
+from replace_etcd.preflight.credentials.rights import (
     copy_rights,
     event_rights,
     log_rights,

@@ -94,7 +94,7 @@ class Row:
     place: int
     effect: Effect
     has_exec: bool
-    has_way_back: bool = False
+    can_roll_back: bool = False
     """Before the removal: a fault may end the replacement here."""
     is_last: bool = False
     changes_by_exec: bool = False
@@ -131,7 +131,7 @@ class Cell:
     def may_end(self) -> bool:
         """Whether the replacement may be over with it."""
         refused = self.fault is Fault.HTTP_409 and self.row.activity in TAKEN_FOR_ANOTHER
-        return self.row.has_way_back and (refused or self.fault in (Fault.CANCELLED, Fault.HTTP_403))
+        return self.row.can_roll_back and (refused or self.fault in (Fault.CANCELLED, Fault.HTTP_403))
 
     @property
     def kind(self) -> str:
@@ -206,7 +206,7 @@ def _row(way: Way, calls: Sequence[Call], order: list[str], name: str) -> Row:
         place=order.index(name),
         effect=effect,
         has_exec=any(call.is_exec for call in own),
-        has_way_back=way in ROADS and POINT_OF_NO_RETURN in order[order.index(name) :],
+        can_roll_back=way in ROADS and POINT_OF_NO_RETURN in order[order.index(name) :],
         is_last=name == order[-1],
         changes_by_exec=next(call for call in own if effect_of(call) is effect).is_exec,
     )

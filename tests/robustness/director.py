@@ -22,8 +22,8 @@ from temporalio.exceptions import ApplicationError, CancelledError, TerminatedEr
 from temporalio.service import RPCError
 
 from replace_etcd.models import Input
+from replace_etcd.models.janitor import WORKFLOW_TYPE, RestoreResult
 from replace_etcd.models.request import Choice, Resolution, SignedReason
-from replace_etcd.models.restoring import WORKFLOW_TYPE, RestoreResult
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal import replacements
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Effect, Fault, Row, Story, Way

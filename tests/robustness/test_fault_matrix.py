@@ -15,7 +15,7 @@ def row(place: int, way: Way = Way.FORWARD) -> Row:
         place=place,
         effect=Effect.CHANGE,
         has_exec=bool(place % 2),
-        has_way_back=way is Way.FORWARD and place < 5,
+        can_roll_back=way is Way.FORWARD and place < 5,
         is_last=place == 9,
         begin=f"{Way.FORWARD}_{TURNS[way]}" if way in TURNS else "",
         turn=TURNS.get(way, 100),

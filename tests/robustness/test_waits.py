@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab.kube_client import KubeClient
-from replace_etcd.kubernetes.cordon import EXCLUSIVE
+from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome

@@ -19,22 +19,22 @@ from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
 from replace_etcd.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster, Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.admin_cluster import connect
-from replace_etcd.kubernetes.pod_template import find_flag
-from replace_etcd.models.orders import Done, Fence, Order
+from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
+from replace_etcd.models.steps import Fence, StepInput, StepResult
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain, UntoldEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.lab.control_plane import client, pki, run_control_plane, world
 from tests.support.lab.world import World
-from tests.support.script import PINS
+from tests.support.script import TARGET
 
 __all__ = ["Bench", "ScriptedRuns", "client", "now", "pki", "world"]
 
-R = TypeVar("R", bound=Done)
+R = TypeVar("R", bound=StepResult)
 O = TypeVar("O", bound=BaseModel)  # noqa: E741
 IDENTITY = TemporalIdentity("temporal-1", "default")
 SETTINGS = Settings(failure_probe_seconds=0)
@@ -89,24 +89,24 @@ class ScriptedRuns:
 class Bench:
     """A namespace with the objects that the activities act on, and orders for them."""
 
-    def __init__(self, cluster: AdminCluster, pins: Pins) -> None:
+    def __init__(self, cluster: AdminCluster, target: ReplacementTarget) -> None:
         self.cluster = cluster
-        self.pins = pins
+        self.target = target
         self.runs = ScriptedRuns()
         self.tools = Toolbox(cluster, SETTINGS, IDENTITY, self.runs)
         self.run_id = uuid.uuid4().hex
         self.runs.states[self.run_id] = Chain.RUNNING
         self.generation = 0
 
-    def order(self, kind: type[O], phase: Phase = Phase.PROTECTING, **fields: Any) -> O:
+    def input(self, kind: type[O], phase: Phase = Phase.PROTECTING, **fields: Any) -> O:
         """The next order of the run that holds the record."""
         self.generation += 1
-        return kind(pins=self.pins, fence=self.fence(self.generation, phase), **fields)
+        return kind(target=self.target, fence=self.fence(self.generation, phase), **fields)
 
     def fence(self, generation: int, phase: Phase = Phase.PROTECTING, **changes: Any) -> Fence:
         """A fence of this run."""
         fence = Fence(
-            workflow_id=f"replace-etcd.{self.pins.user_cluster}",
+            workflow_id=f"replace-etcd.{self.target.user_cluster}",
             first_run_id=self.run_id,
             run_id=self.run_id,
             generation=generation,
@@ -114,18 +114,18 @@ class Bench:
         )
         return fence.model_copy(update=changes)
 
-    async def run(self, activity: Callable[[O], Awaitable[R]], order: O) -> R:
+    async def run(self, activity: Callable[[O], Awaitable[R]], input: O) -> R:
         """Run one attempt of an activity."""
-        done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, order), 60)
+        done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, input), 60)
         return done
 
     async def claim(self) -> None:
         """Take the record, as the workflow does before its first change."""
-        await self.run(RecordActivities(self.tools).claim_replacement_record, self.order(Order))
+        await self.run(RecordActivities(self.tools).claim_replacement_record, self.input(StepInput))
 
     async def stateful_set(self) -> Object:
         """The StatefulSet as it is."""
-        found = await self.cluster.get(STATEFUL_SET, "kube-etcd", self.pins.user_cluster)
+        found = await self.cluster.get(STATEFUL_SET, "kube-etcd", self.target.user_cluster)
         assert found is not None
         return found
 
@@ -137,7 +137,7 @@ async def bench(world: World, cluster: AdminCluster) -> Bench:
     made = await cluster.create(STATEFUL_SET, stateful_set(), world.namespace)
     made_node = await cluster.get(NODE, node)
     assert made_node is not None
-    pins = PINS.model_copy(
+    target = TARGET.model_copy(
         update={
             "user_cluster": world.namespace,
             "stateful_set_uid": made["metadata"]["uid"],
@@ -148,7 +148,7 @@ async def bench(world: World, cluster: AdminCluster) -> Bench:
             "pdb_uid": None,
         }
     )
-    return Bench(cluster, pins)
+    return Bench(cluster, target)
 
 
 class _WithoutServices:

@@ -12,8 +12,8 @@ from lab.fixture.user_cluster import disruption_budget, service
 from replace_etcd.cluster import CLAIM, PDB, POD, SECRET, STATEFUL_SET, VOLUME, AdminCluster, Kind, Object
 from replace_etcd.errors import NotStarted, OutcomeUnknown
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
-from replace_etcd.kubernetes.etcdctl_access import documented_access
-from replace_etcd.kubernetes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.settings import Settings
 
 FIRST = "user-cluster-1"

@@ -30,14 +30,14 @@ from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, AdminCluster, CommandResult, Object
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
-from replace_etcd.kubernetes.admin_cluster import connect
-from replace_etcd.kubernetes.etcdctl_access import documented_access
-from replace_etcd.kubernetes.pod_template import is_ready
-from replace_etcd.kubernetes.utility_pod import CONTAINER, utility_pod
-from replace_etcd.kubernetes.wipe import WIPE
-from replace_etcd.models.orders import Done, Order, UtilityPodOrder
+from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, utility_pod
+from replace_etcd.kubernetes.pods.wipe import WIPE
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Progress, ReplacementResult
+from replace_etcd.models.steps import StepInput, StepResult, UtilityPodInput
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
@@ -50,8 +50,8 @@ SETTINGS = Settings()
 POLL = 0.05
 UTILITY = "etcd-utility-1"
 WITHOUT_FLOCK = "for t in sh mv rm find stat mkdir; do ln -sf $(command -v $t) /tmp/$t; done; PATH=/tmp\n"
-O = TypeVar("O", bound=Order)  # noqa: E741 - an order
-R = TypeVar("R", bound=Done)
+O = TypeVar("O", bound=StepInput)  # noqa: E741 - an order
+R = TypeVar("R", bound=StepResult)
 Handle = WorkflowHandle[Any, ReplacementResult]
 
 
@@ -151,13 +151,13 @@ class Attack(Scene):
         async for event in handle.fetch_history_events():
             scheduled = event.activity_task_scheduled_event_attributes
             if scheduled.activity_type.name == activity:
-                (order,) = await pydantic_data_converter.decode(scheduled.input.payloads, [kind])
-                return kind.model_validate(order)
+                (input,) = await pydantic_data_converter.decode(scheduled.input.payloads, [kind])
+                return kind.model_validate(input)
         raise AssertionError(f"{activity} was never scheduled")
 
-    async def late(self, activity: Callable[[O], Awaitable[R]], order: O) -> R:
+    async def late(self, activity: Callable[[O], Awaitable[R]], input: O) -> R:
         """Run an attempt here, as a worker does that was frozen since it was given the order."""
-        done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, order), WITHIN)
+        done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, input), WITHIN)
         return done
 
     async def progress(self, handle: Handle) -> Progress:
@@ -297,10 +297,10 @@ class Beside:
         await self._scene.cluster.wait_for(POD, UTILITY, NAMESPACE, lambda pod: pod is None, seconds=60)
 
 
-async def beside_the_member(scene: Attack, order: UtilityPodOrder) -> Beside:
+async def beside_the_member(scene: Attack, input: UtilityPodInput) -> Beside:
     """Make the utility Pod of an order once more."""
-    run = order.fence.first_run_id
-    manifest = utility_pod(order.pins, SETTINGS, run, order.fence.generation)
+    run = input.fence.first_run_id
+    manifest = utility_pod(input.target, SETTINGS, run, input.fence.generation)
     made = await scene.cluster.create(POD, manifest, NAMESPACE)
     await scene.cluster.wait_for(POD, UTILITY, NAMESPACE, is_ready, seconds=60)
     return Beside(scene, made["metadata"]["uid"], run)

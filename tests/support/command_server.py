@@ -23,7 +23,7 @@ from types import ModuleType
 from typing import NoReturn
 
 from replace_etcd.cli import commands
-from replace_etcd.process import leave_with
+from replace_etcd.runtime.process import run_and_exit
 
 COMMAND, WORKER, PYTHON = "replace_etcd.cli", "worker", "python"
 TOO = ("pytest", "replace_etcd.api.server", "lab.runner", "lab.temporal_server", "lab.kube_client")
@@ -90,7 +90,7 @@ def _attend(connection: socket.socket, programs: dict[str, Callable[[], int | No
         connection.close()
         _take_over(streams, environment, directory)
         sys.argv = ["replace-etcd", *words]
-        leave_with(programs[name])
+        run_and_exit(programs[name])
     for stream in streams:
         os.close(stream)
     connection.sendall(f"{pid}\n".encode())

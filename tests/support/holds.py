@@ -13,7 +13,7 @@ from replace_etcd.models.audit import EventKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Plan, Resume
 from replace_etcd.models.result import Progress, ReplacementResult
-from tests.support.script import PINS, PLAN, Script
+from tests.support.script import PLAN, TARGET, Script
 from tests.support.scripted_worker import ScriptedWorker
 
 Handle = WorkflowHandle[Any, ReplacementResult]
@@ -22,14 +22,14 @@ Handle = WorkflowHandle[Any, ReplacementResult]
 def resuming(step: Phase, **fields: Any) -> Plan:
     """A plan that goes on from a step."""
     removed = step is not Phase.PROTECTING
-    pins = PINS.model_copy(update={"is_removed": removed})
+    target = TARGET.model_copy(update={"is_removed": removed})
     resume = Resume(step=step, why="a test", backup=Backup(), previous_run_ids=["an-earlier-run"], **fields)
-    return PLAN.model_copy(update={"pins": pins, "resume": resume})
+    return PLAN.model_copy(update={"target": target, "resume": resume})
 
 
 def dead_node(*, can_move: bool) -> Plan:
-    pins = PINS.model_copy(update={"node_ready": False, "volume_can_move": can_move})
-    return PLAN.model_copy(update={"pins": pins})
+    target = TARGET.model_copy(update={"node_ready": False, "volume_can_move": can_move})
+    return PLAN.model_copy(update={"target": target})
 
 
 async def asked(handle: Handle) -> Progress:

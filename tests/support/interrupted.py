@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
+from replace_etcd.models.janitor import JanitorAction, RecordsFound, Restored, TakenOver
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.restoring import RecordsFound, Restored, TakenOver, Verdict
-from tests.support.script import BACKUP, PINS, Script
+from tests.support.script import BACKUP, TARGET, Script
 from tests.support.scripted_worker import ScriptedWorker
 
 FIND, TAKE = "find_interrupted_replacements", "take_over_record"
 ONE = {"user_cluster": "user-cluster-1"}
 
 
-def found(verdict: Verdict = Verdict.INTERRUPTED, phase: Phase = Phase.DRAINING, **fields: Any) -> Restored:
+def found(
+    verdict: JanitorAction = JanitorAction.INTERRUPTED, phase: Phase = Phase.DRAINING, **fields: Any
+) -> Restored:
     given = {
         "user_cluster": "user-cluster-1",
         "replica": "kube-etcd-1",
@@ -31,7 +33,7 @@ def records(script: Script, *several: Restored) -> None:
     script.answers[FIND] = RecordsFound(records=list(several))
     if several:
         script.answers[TAKE] = TakenOver(
-            pins=PINS, backup=BACKUP, furthest=several[0].furthest, previous_run_ids=["the-first"]
+            target=TARGET, backup=BACKUP, furthest=several[0].furthest, previous_run_ids=["the-first"]
         )
 
 

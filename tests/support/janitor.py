@@ -6,7 +6,7 @@ import asyncio
 
 from temporalio.client import Client
 
-from replace_etcd.models.restoring import Restored, RestoreResult
+from replace_etcd.models.janitor import Restored, RestoreResult
 from tests.support.scene import (
     NAMESPACE,
     WITHIN,

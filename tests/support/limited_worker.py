@@ -11,8 +11,8 @@ from lab.control_plane import ControlPlane
 from lab.kubeconfig import write_kubeconfig
 from lab.pki import AdminPki
 from replace_etcd.cluster import AdminCluster
-from replace_etcd.kubernetes.admin_cluster import connect
-from replace_etcd.preflight.rights import Right
+from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.preflight.credentials.rights import Right
 from tests.support.lab.world import World
 
 RBAC = "rbac.authorization.k8s.io"

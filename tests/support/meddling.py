@@ -14,8 +14,8 @@ from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.models import LabReport
 from lab.options import LabOptions
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, Object, Patch
-from replace_etcd.kubernetes.config_maps import names_in
-from replace_etcd.kubernetes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.config_maps import names_in
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Progress, ReplacementResult
 from tests.support.afterwards import BLOCKING

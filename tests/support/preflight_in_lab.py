@@ -13,8 +13,8 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.admin_cluster import connect
-from replace_etcd.models.plan import Pins, Plan
+from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.models.plan import Plan, ReplacementTarget
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.settings import Settings
@@ -66,11 +66,11 @@ class Looking:
         looks = PreflightActivities(self.tools(**(settings or {})))
         return (await ActivityEnvironment().run(looks.preflight, request)).plan
 
-    async def pins(self) -> Pins:
+    async def target(self) -> ReplacementTarget:
         """The pins of a plan that nothing refuses."""
         plan = await self.plan()
-        assert plan.pins is not None, plan.refusals
-        return plan.pins
+        assert plan.target is not None, plan.refusals
+        return plan.target
 
 
 @asynccontextmanager

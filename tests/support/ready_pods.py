@@ -8,12 +8,12 @@ from typing import Any, cast
 from replace_etcd.cluster import CONFIG_MAP, NODE, AdminCluster, CommandResult, Kind, Object
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.support.script import PINS
+from tests.support.script import TARGET
 
-OF_ROOT = PINS.model_copy(
+OF_ROOT = TARGET.model_copy(
     update={"client_secret": "root-certs", "client_endpoint": "https://{pod}.etcd:2379", "survivors": []}
 )
 
@@ -74,7 +74,7 @@ class Cluster:
     def tools(self) -> Toolbox:
         return Toolbox(cast(AdminCluster, self), Settings(), cast(Any, None), cast(Any, None))
 
-    async def run(self, *arguments: str, pins: Pins = OF_ROOT) -> str:
+    async def run(self, *arguments: str, target: ReplacementTarget = OF_ROOT) -> str:
         """Run `etcdctl` for the member of kube-etcd-0; return the pod that ran it."""
-        await EtcdClient(self.tools).run(pins, "kube-etcd-0", list(arguments))
+        await EtcdClient(self.tools).run(target, "kube-etcd-0", list(arguments))
         return self.ran[-1][0]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, Object
 from replace_etcd.models.plan import FlagPlace, Survivor
-from tests.support.script import PINS as SCRIPTED
+from tests.support.script import TARGET as SCRIPTED
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
 FLAG = FlagPlace(pointer="/spec/template/spec/containers/0/args/0", original="new", existing="existing")
-PINS = SCRIPTED.model_copy(
+TARGET = SCRIPTED.model_copy(
     update={
         "member_id": "b",
         "flag": FLAG,
@@ -27,10 +27,10 @@ def still() -> ScriptedEtcd:
     template = {"spec": {"containers": [{"name": "kube-etcd", "args": ["existing"]}]}}
     spec = {"updateStrategy": {"type": "OnDelete"}, "template": template}
     etcd.objects = {
-        (STATEFUL_SET.plural, "kube-etcd"): {"metadata": {"uid": PINS.stateful_set_uid}, "spec": spec},
-        (CLAIM.plural, PINS.claim): {"metadata": {"name": PINS.claim, "uid": PINS.claim_uid}},
-        (NODE.plural, PINS.node): {
-            "metadata": {"name": PINS.node, "uid": PINS.node_uid},
+        (STATEFUL_SET.plural, "kube-etcd"): {"metadata": {"uid": TARGET.stateful_set_uid}, "spec": spec},
+        (CLAIM.plural, TARGET.claim): {"metadata": {"name": TARGET.claim, "uid": TARGET.claim_uid}},
+        (NODE.plural, TARGET.node): {
+            "metadata": {"name": TARGET.node, "uid": TARGET.node_uid},
             "spec": {"unschedulable": True},
             "status": READY,
         },

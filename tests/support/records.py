@@ -7,7 +7,7 @@ from typing import Any
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from tests.support.script import BACKUP, PINS
+from tests.support.script import BACKUP, TARGET
 
 NOW = datetime(2026, 7, 1, 12, 0, 30, tzinfo=UTC)
 OLD, NEW = "b1", "d4"
@@ -29,7 +29,7 @@ def record(phase: Phase = Phase.CLEANING, **changes: Any) -> Record:
         replica="kube-etcd-1",
         node="node-2",
         member_id=OLD,
-        pins=PINS,
+        target=TARGET,
         backup=BACKUP,
     )
     return made.model_copy(update=changes)

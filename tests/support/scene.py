@@ -26,7 +26,7 @@ from lab.processes import Component
 from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.cluster import AdminCluster
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.result import Progress, ReplacementResult
 from tests.support.own_audit import own_audit
 

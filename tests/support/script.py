@@ -17,26 +17,35 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.notice import Notice
-from replace_etcd.models.orders import (
-    AuditOrder,
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import (
+    Backup,
+    Check,
+    FlagPlace,
+    Member,
+    Plan,
+    ReplacementTarget,
+    Survivor,
+    Verdict,
+)
+from replace_etcd.models.steps import (
+    AuditInput,
     BackedUp,
-    Done,
+    EarlierChanges,
     MemberAdded,
     MemberRemoved,
     MembersSeen,
     NodeTaken,
-    NoticeOrder,
-    Preflighted,
-    Recalled,
+    NoticeInput,
+    PreflightResult,
     RemovalSettled,
     SnapshotTaken,
+    StepResult,
     UtilityPodReady,
 )
-from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, Check, FlagPlace, Member, Pins, Plan, Survivor, Verdict
 from tests.support.declared import TELLING
 
-PINS = Pins(
+TARGET = ReplacementTarget(
     user_cluster="user-cluster-1",
     replica="kube-etcd-1",
     ordinal=1,
@@ -75,12 +84,12 @@ PINS = Pins(
 PLAN = Plan(
     checks=[Check(name="quorum", verdict=Verdict.OK, evidence="2 of 3")],
     actions=["..."],
-    pins=PINS,
+    target=TARGET,
     made_at=datetime(2026, 1, 1, tzinfo=UTC),
 )
 REFUSING = PLAN.model_copy(
     update={
-        "pins": None,
+        "target": None,
         "checks": [Check(name="quorum", verdict=Verdict.REFUSE, evidence="1 of 3", way_out="recover it")],
     }
 )
@@ -101,21 +110,23 @@ class Script:
         self.deliveries: list[int] = []
         self.notices: list[Notice] = []
         self.out_of_reach: set[str] = set()
-        self.orders: dict[str, dict[str, Any]] = {}
+        self.inputs: dict[str, dict[str, Any]] = {}
         self.errors: dict[str, ApplicationError] = {}
         self.always: dict[str, ApplicationError] = {}
         self.waits: dict[str, asyncio.Event] = {}
         self.says: dict[str, str] = {}
         self.requests_cancellation_of: WorkflowHandle[Any, Any] | None = None
         self.begun: dict[str, asyncio.Event] = {}
-        self.answers: dict[str, Done] = {
-            "preflight": Preflighted(plan=PLAN),
+        self.answers: dict[str, StepResult] = {
+            "preflight": PreflightResult(plan=PLAN),
             "back_up_pod_disruption_budget": BackedUp(backup=BACKUP),
             "create_utility_pod": UtilityPodReady(uid="uid-utility", member_inode="7"),
             "take_node": NodeTaken(),
             "take_snapshot": SnapshotTaken(),
             "remove_member": MemberRemoved(members=VOTERS[:2]),
-            "recall_what_was_begun": Recalled(pins=PINS, way_back=True, furthest=Phase.DRAINING),
+            "recall_what_was_begun": EarlierChanges(
+                target=TARGET, can_roll_back=True, furthest=Phase.DRAINING
+            ),
             "settle_removal": RemovalSettled(may_be_sent=True),
             "add_member": MemberAdded(member_id="b2", members=VOTERS),
             "wait_for_voter": MembersSeen(members=VOTERS),
@@ -141,11 +152,11 @@ class Script:
     async def play(self, arguments: Sequence[RawValue]) -> Any:
         """Every activity."""
         name = activity.info().activity_type
-        order = activity.payload_converter().from_payload(arguments[0].payload, dict)
+        input = activity.payload_converter().from_payload(arguments[0].payload, dict)
         is_step = name not in TELLING
         if is_step:
             self.calls.append(name)
-            self.orders[name] = order
+            self.inputs[name] = input
         if name in self.waits:
             self.begun[name].set()
             await self._wait(name)
@@ -154,23 +165,23 @@ class Script:
         if name in self.errors:
             raise self.errors.pop(name)
         if not is_step:
-            return self._hear(name, order)
+            return self._hear(name, input)
         if name in self.always:
             raise self.always[name]
-        return self.answers.get(name, Done()).model_copy(update={"attempts": activity.info().attempt})
+        return self.answers.get(name, StepResult()).model_copy(update={"attempts": activity.info().attempt})
 
-    def _hear(self, name: str, order: dict[str, Any]) -> Done:
+    def _hear(self, name: str, input: dict[str, Any]) -> StepResult:
         """As the store and the receivers do: a repeat is known as one."""
         if name in self.out_of_reach:
             raise ApplicationError(f"{name}: nobody answers")
         if name == "send_notification":
-            self.notices.append(NoticeOrder.model_validate(order).notice)
-            return Done()
+            self.notices.append(NoticeInput.model_validate(input).notice)
+            return StepResult()
         known = {(event.run_id, event.key) for event in self.events}
-        told = AuditOrder.model_validate(order).events
+        told = AuditInput.model_validate(input).events
         self.deliveries.append(len(told))
         self.events += [event for event in told if (event.run_id, event.key) not in known]
-        return Done()
+        return StepResult()
 
     async def _wait(self, name: str) -> None:
         """Wait as a real activity does: a cancel reaches it with a heartbeat."""

@@ -15,7 +15,7 @@ from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from replace_etcd.models.restoring import RestoreResult
+from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.temporal.search_attributes import ALL
 from replace_etcd.temporal.task_queues import waits_of
@@ -26,7 +26,7 @@ from workflows.discover import DiscoverEtcd
 from workflows.doctor import DiagnoseWorker
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.restore_interrupted import RestoreInterruptedReplacement
-from workflows.survey import SurveyEtcd
+from workflows.survey_etcd import SurveyEtcd
 
 
 class ScriptedWorker:

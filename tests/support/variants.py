@@ -1,7 +1,7 @@
 """The table of replacements: each fault, each replica, both policies, both ways with the budget, both control planes.
 
 `EVERY_RUN` is what it says. CI has every value and every shape at least once. `make test-full` has every pair of
-values, and every row, which takes hours (tests/unit/test_variants.py).
+values, and every row, which takes hours (tests/unit/repository/test_variants.py).
 """
 
 import itertools

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.kubernetes.utility_pod import DATA
-from replace_etcd.kubernetes.wipe import Mode, wipe_command
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
+from replace_etcd.models.plan import ReplacementTarget
 
 AS_USER = ["setpriv", "--reuid=1001", "--regid=1001", "--clear-groups"]
 WITHOUT_CAPABILITIES = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
@@ -57,10 +57,10 @@ class Volume:
     async def execute(self, namespace, pod, container, command, *, seconds) -> CommandResult:
         return self.run(command)
 
-    def wipe(self, pins: Pins, attempt: str = "t") -> CommandResult:
+    def wipe(self, target: ReplacementTarget, attempt: str = "t") -> CommandResult:
         """Wipe with the inode that a trial has found, as the steps do."""
-        inode = self.run(wipe_command(pins, Mode.TRY, uid="uid", run="run", token=attempt)).stdout.strip()
-        return self.run(wipe_command(pins, Mode.WIPE, uid="uid", run="run", token=attempt, inode=inode))
+        inode = self.run(wipe_command(target, Mode.TRY, uid="uid", run="run", token=attempt)).stdout.strip()
+        return self.run(wipe_command(target, Mode.WIPE, uid="uid", run="run", token=attempt, inode=inode))
 
     def files(self) -> list[str]:
         """Return every path on the volume."""

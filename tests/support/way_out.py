@@ -1,7 +1,7 @@
 """Carries out a way out as a person would paste it, and keeps account of which ways out a test carries out.
 
-A way out is named by the function that builds it: "preflight.rollout._way_back". Each one with commands needs a `Row`
-(tests/e2e/test_ways_out.py), or `@carries_out(...)` on a test or a situation; tests/unit/test_ways_out.py checks that.
+A way out is named by the function that builds it: "preflight.stateful_set.rollout._way_back". Each one with commands needs a `Row`
+(tests/e2e/test_ways_out.py), or `@carries_out(...)` on a test or a situation; tests/unit/repository/test_ways_out.py checks that.
 """
 
 import asyncio

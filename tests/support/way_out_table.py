@@ -175,7 +175,7 @@ async def _play(bench, row):
         return
     await bench.pod_has_crashed(bench.failed)
     again, _ = await _plan(bench, row)
-    assert again.pins is not None, again.refusals
+    assert again.target is not None, again.refusals
     assert check.verdict is Verdict.REFUSE or check_of(again, row.check).verdict is Verdict.OK
 
 

@@ -10,7 +10,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from activities.replacement_runs import ReplacementRunActivities
 from replace_etcd.models.failed_replicas import RunningReplacements
-from replace_etcd.models.survey import Health, Replacement, Surveyed, SurveyedEtcd, SurveyedMember
+from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.script import Script
 from workflows.deliver_audit import DeliverAudit
@@ -26,7 +26,7 @@ def etcd(name: str, replacement: Replacement = Replacement.POSSIBLE, why: str = 
 
 def has_failed(script: Script, *names: str) -> None:
     """Let the survey find these, and no replacement that is running already."""
-    script.answers["survey_etcd"] = Surveyed(etcds=[etcd(name) for name in names], seen=9)
+    script.answers["survey_etcd"] = SurveyResult(etcds=[etcd(name) for name in names], seen=9)
     script.answers["find_running_replacements"] = RunningReplacements()
 
 

@@ -19,10 +19,10 @@ from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
 from lab.temporal_server import running_temporal
-from replace_etcd.kubernetes.admin_cluster import connect
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.rights import Right
+from replace_etcd.preflight.credentials.rights import Right
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 from tests.support.lab.kubectl import Kubectl

@@ -11,9 +11,9 @@ from temporalio.exceptions import ApplicationError
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from lab.temporal_server import TemporalServer
+from replace_etcd.models.janitor import JanitorAction, Restored, RestoreResult
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.restoring import Restored, RestoreResult, Verdict
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support.servers import running
@@ -82,7 +82,7 @@ class Restoring:
         await workflow.wait_condition(lambda: bool(self._run_id))
         record = Restored(
             user_cluster="user-cluster-1",
-            verdict=Verdict.INTERRUPTED,
+            verdict=JanitorAction.INTERRUPTED,
             run_id=self._run_id,
             outcome=Outcome.INTERRUPTED,
         )

@@ -17,8 +17,8 @@ from temporalio.worker import UnsandboxedWorkflowRunner
 from lab.control_plane.serving import LOOPBACK, reserve_port
 from lab.temporal_server import TemporalServer
 from replace_etcd.errors import ReplacementError
-from replace_etcd.models.orders import Done, MembersSeen
-from replace_etcd.models.survey import Health, Replacement, Surveyed, SurveyedEtcd, SurveyedMember
+from replace_etcd.models.steps import MembersSeen, StepResult
+from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.monitoring import collector
 from replace_etcd.monitoring.figures import WAITING, WITHOUT_BUDGET, WITHOUT_FAULT_TOLERANCE
 from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
@@ -89,11 +89,11 @@ async def test_every_worker_says_the_same_also_after_a_restart(
 ) -> None:
     monkeypatch.setattr(collector, "REPLACEMENTS_SECONDS", 0.5)
     namespace, script = next(namespaces), Script()
-    script.answers["survey_etcd"] = Surveyed(etcds=[ONE_FAILED], seen=4)
+    script.answers["survey_etcd"] = SurveyResult(etcds=[ONE_FAILED], seen=4)
     script.errors["cordon_node"] = ApplicationError("once")
     now = datetime.now(UTC)
-    script.answers["delete_pod_disruption_budget"] = Done(started_at=now)
-    script.answers["protect_survivors"] = Done(finished_at=now + timedelta(seconds=2))
+    script.answers["delete_pod_disruption_budget"] = StepResult(started_at=now)
+    script.answers["protect_survivors"] = StepResult(finished_at=now + timedelta(seconds=2))
     script.answers["wait_for_voter"] = MembersSeen(members=VOTERS, finished_at=now + timedelta(minutes=5))
     async with process(server, namespace, script.queue) as first:
         async with playing(first.client, script, workflow_runner=UnsandboxedWorkflowRunner()):
@@ -153,7 +153,7 @@ async def test_a_running_and_a_held_replacement_have_their_times_up_to_now(
     def elapsed() -> float:
         return (datetime.now(UTC) - began).total_seconds()
 
-    script.answers["delete_pod_disruption_budget"] = Done(started_at=began - timedelta(hours=1))
+    script.answers["delete_pod_disruption_budget"] = StepResult(started_at=began - timedelta(hours=1))
     script.block("evict_failed_pod")
     script.fail("add_member")
     script.block("stand_guard")

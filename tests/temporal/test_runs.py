@@ -9,7 +9,7 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import CancelledError
 
 from lab.temporal_server import running_temporal
-from replace_etcd.models.restoring import RestoreResult
+from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.temporal.service import TemporalRuns, cluster_id

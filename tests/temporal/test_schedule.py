@@ -18,9 +18,9 @@ from temporalio.service import RPCError, RPCStatusCode
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 import worker
-from replace_etcd.models.restoring import WORKFLOW_TYPE
+from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.service import SCHEDULE, see_to_schedule
+from replace_etcd.temporal.service import SCHEDULE, ensure_schedule
 from tests.temporal.conftest import Temporal
 
 QUEUE = "replace-etcd"
@@ -53,7 +53,7 @@ async def is_there(temporal: Temporal) -> bool:
 async def test_it_starts_sweeps(temporal: Temporal) -> None:
     runner = UnsandboxedWorkflowRunner()
     async with Worker(temporal.client, task_queue=QUEUE, workflows=[Sweeping], workflow_runner=runner):
-        assert await see_to_schedule(temporal.client, QUEUE, 1) is None
+        assert await ensure_schedule(temporal.client, QUEUE, 1) is None
         async with asyncio.timeout(180):
             while not (recent := (await described(temporal)).info.recent_actions):  # noqa: ASYNC110 - only the server tells
                 await asyncio.sleep(0.1)
@@ -65,7 +65,7 @@ async def test_it_starts_sweeps(temporal: Temporal) -> None:
 
 
 async def test_it_skips_overlaps_and_does_not_catch_up(temporal: Temporal) -> None:
-    assert await see_to_schedule(temporal.client, QUEUE, 60) is None
+    assert await ensure_schedule(temporal.client, QUEUE, 60) is None
     found = (await described(temporal)).schedule
     assert isinstance(found.action, ScheduleActionStartWorkflow)
     assert (found.action.workflow, found.action.task_queue) == (WORKFLOW_TYPE, QUEUE)
@@ -75,14 +75,14 @@ async def test_it_skips_overlaps_and_does_not_catch_up(temporal: Temporal) -> No
 
 
 async def test_workers_that_start_at_once_agree(temporal: Temporal) -> None:
-    at_once = (see_to_schedule(temporal.client, QUEUE, 60) for _ in range(8))
+    at_once = (ensure_schedule(temporal.client, QUEUE, 60) for _ in range(8))
     assert await asyncio.gather(*at_once) == [None] * 8
 
 
 async def test_a_new_interval_is_written_and_a_pause_is_kept(temporal: Temporal) -> None:
-    await see_to_schedule(temporal.client, QUEUE, 60)
+    await ensure_schedule(temporal.client, QUEUE, 60)
     await temporal.client.get_schedule_handle(SCHEDULE).pause(note="maintenance")
-    assert await see_to_schedule(temporal.client, QUEUE, 30) is None
+    assert await ensure_schedule(temporal.client, QUEUE, 30) is None
     found = (await described(temporal)).schedule
     assert [interval.every for interval in found.spec.intervals] == [timedelta(seconds=30)]
     assert found.state.paused
@@ -90,18 +90,18 @@ async def test_a_new_interval_is_written_and_a_pause_is_kept(temporal: Temporal)
 
 
 async def test_zero_means_none(temporal: Temporal) -> None:
-    assert await see_to_schedule(temporal.client, QUEUE, 0) is None
-    await see_to_schedule(temporal.client, QUEUE, 60)
-    assert await see_to_schedule(temporal.client, QUEUE, 0) is None
+    assert await ensure_schedule(temporal.client, QUEUE, 0) is None
+    await ensure_schedule(temporal.client, QUEUE, 60)
+    assert await ensure_schedule(temporal.client, QUEUE, 0) is None
     assert not await is_there(temporal)
 
 
 async def test_the_schedule_of_another_admin_cluster_is_left(temporal: Temporal) -> None:
-    await see_to_schedule(temporal.client, "another-queue", 60)
-    problem = await see_to_schedule(temporal.client, QUEUE, 60)
+    await ensure_schedule(temporal.client, "another-queue", 60)
+    problem = await ensure_schedule(temporal.client, QUEUE, 60)
     assert problem is not None
     assert "another-queue" in problem
-    assert await see_to_schedule(temporal.client, QUEUE, 0) is None
+    assert await ensure_schedule(temporal.client, QUEUE, 0) is None
     assert await is_there(temporal)
 
 
@@ -112,7 +112,7 @@ async def test_who_may_not_write_it_is_told_so(temporal: Temporal, monkeypatch: 
         raise RPCError("Request unauthorized.", RPCStatusCode.PERMISSION_DENIED, b"")
 
     monkeypatch.setattr(temporal.client.workflow_service, "create_schedule", refuse)
-    problem = await see_to_schedule(temporal.client, QUEUE, 60)
+    problem = await ensure_schedule(temporal.client, QUEUE, 60)
     assert problem is not None
     assert "Request unauthorized." in problem
 
@@ -131,6 +131,6 @@ async def test_a_server_that_has_just_started_gets_it_later(
     monkeypatch.setattr(temporal.client.workflow_service, "create_schedule", serve_later)
     monkeypatch.setattr(worker, "SCHEDULE_RETRY_SECONDS", 0.01)
     with capture_logs() as logs:
-        await worker.see_to_schedule(temporal.client, Settings(), asyncio.Event())
+        await worker.ensure_schedule(temporal.client, Settings(), asyncio.Event())
     assert [line["event"] for line in logs] == ["the janitor's Schedule is not written yet"] * 2
     assert await is_there(temporal)

@@ -10,8 +10,8 @@ import pytest
 from temporalio.client import Client
 
 from lab.temporal_server import TemporalServer
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.plan import DrainedPod
+from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, Script
 from tests.support.terminal import client, script, working
@@ -35,7 +35,7 @@ async def test_from_the_start_form_to_the_end(server: TemporalServer, client: Cl
     asked = json.loads(found[1]) | {"require_approval": True}
     script.queue = "replace-etcd"  # as the form of the docs says
     plan = PLAN.model_copy(update={"drained": DRAINED, "actions": ["cordon node node-2"]})
-    script.answers["preflight"] = Preflighted(plan=plan)
+    script.answers["preflight"] = PreflightResult(plan=plan)
     async with working(client, script), web_ui(server.ui, height=3000) as ui:  # only rows in sight are drawn
         await ui.fill_in_the_start_form(ID, json.dumps(asked))
         await ui.start()

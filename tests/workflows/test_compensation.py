@@ -6,9 +6,9 @@ import pytest
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 from temporalio.exceptions import ApplicationError, CancelledError
 
-from replace_etcd.models.orders import Recalled, RemovalSettled
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import EarlierChanges, RemovalSettled
 from tests.support.needs import some_of
 from tests.support.order_of_steps import (
     BUDGET,
@@ -22,7 +22,7 @@ from tests.support.order_of_steps import (
     UNCORDON,
     UTILITY,
 )
-from tests.support.script import PINS, REFUSING, Script
+from tests.support.script import REFUSING, TARGET, Script
 from tests.support.scripted_worker import ScriptedWorker
 from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
@@ -74,7 +74,7 @@ async def test_a_removal_that_may_have_been_sent_keeps_existing(scripted: Script
     rested = [step for step in RESTED if step != UNCORDON]  # the member may still be listed
     assert scripted.script.calls[-6:] == ["settle_removal", *rested]
     assert "existing" in result.reason
-    sent, next_one = (scripted.script.orders[name]["fence"] for name in ("remove_member", "settle_removal"))
+    sent, next_one = (scripted.script.inputs[name]["fence"] for name in ("remove_member", "settle_removal"))
     assert (sent["unsettled"], next_one["unsettled"]) == ([], [sent["generation"]])
 
 
@@ -117,8 +117,10 @@ async def test_a_run_that_was_reset_takes_every_way_back_by_the_pins_of_the_reco
     scripted: ScriptedWorker, failing: str
 ) -> None:
     """It may have been to before steps that it does not know of: its first order to go back is refused."""
-    moved = PINS.model_copy(update={"node": "node-3"})
-    scripted.script.answers[RECALL] = Recalled(pins=moved, way_back=True, furthest=Phase.DRAINING)
+    moved = TARGET.model_copy(update={"node": "node-3"})
+    scripted.script.answers[RECALL] = EarlierChanges(
+        target=moved, can_roll_back=True, furthest=Phase.DRAINING
+    )
     scripted.script.fail(failing)
     known = undone_after(failing)
     scripted.script.fail(known[0], "MoreToPutBack")
@@ -126,10 +128,10 @@ async def test_a_run_that_was_reset_takes_every_way_back_by_the_pins_of_the_reco
     assert error.type == "RolledBack"
     before = MAKE_ROOM[: MAKE_ROOM.index(failing) + 1]
     assert scripted.script.calls == [*before, known[0], RECALL, *ROLL_BACK_ORDER]
-    orders = scripted.script.orders
-    assert not orders[failing]["fence"]["every_way_back"]
+    inputs = scripted.script.inputs
+    assert not inputs[failing]["fence"]["every_way_back"]
     for name in ROLL_BACK_ORDER:
-        assert (orders[name]["fence"]["every_way_back"], orders[name]["pins"]["node"]) == (True, "node-3")
+        assert (inputs[name]["fence"]["every_way_back"], inputs[name]["pins"]["node"]) == (True, "node-3")
 
 
 @pytest.mark.parametrize("removed", [True, False])
@@ -139,14 +141,14 @@ async def test_a_run_that_was_reset_to_before_the_removal_rests_where_that_is_sa
     """Its flag stays, and its node cordoned while nobody can tell; the record says why."""
     scripted.script.fail("cordon_node")
     scripted.script.fail(BUDGET, "MoreToPutBack")
-    scripted.script.answers[RECALL] = Recalled(
-        pins=PINS, way_back=False, furthest=Phase.REMOVING, is_removed=removed
+    scripted.script.answers[RECALL] = EarlierChanges(
+        target=TARGET, can_roll_back=False, furthest=Phase.REMOVING, is_removed=removed
     )
     error, result = await scripted.failure(await scripted.start())
     assert error.type == "LeftIncomplete"
     rested = [BUDGET, UTILITY, *([UNCORDON] if removed else []), "close_replacement_record"]
     assert scripted.script.calls[scripted.script.calls.index(RECALL) + 1 :] == rested
-    assert scripted.script.orders["close_replacement_record"]["fence"]["furthest"] == "removing"
+    assert scripted.script.inputs["close_replacement_record"]["fence"]["furthest"] == "removing"
     assert "cordon_node went wrong; " in result.reason
     assert ("nobody can tell" in result.reason) is not removed
 
@@ -217,5 +219,5 @@ async def test_an_error_carries_the_whole_result(scripted: ScriptedWorker) -> No
     error, result = await scripted.failure(await scripted.start(incident="INC-77"))
     assert isinstance(error, ApplicationError)
     assert result.plan is not None
-    assert result.plan.pins is not None
+    assert result.plan.target is not None
     assert next(step for step in result.steps if step.name == "drain_node").error == "drain_node went wrong"

@@ -19,9 +19,9 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from lab.temporal_server import running_temporal
 from replace_etcd.models.audit import EventKind
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.holds import PEOPLE, STORE, asked, dead_node, kinds, resuming
 from tests.support.replay import replay
@@ -107,7 +107,7 @@ async def asking(scripted: ScriptedWorker, update: str) -> Handle:
     """A replacement that waits for this answer, with a delivery under way that is kept from ending."""
     script = scripted.script
     plan, gate = PLANS[update]
-    script.answers["preflight"] = Preflighted(plan=plan)
+    script.answers["preflight"] = PreflightResult(plan=plan)
     script.fail("restore_initial_cluster_state")
     script.block(GUARD)
     asks = script.block(gate)
@@ -124,7 +124,7 @@ async def test_nothing_that_happens_while_people_may_answer_leaves_a_task_withou
     client: Client, script: Script
 ) -> None:
     """A cancel, a delivery, a notice, a guard that ends by itself: each with a task of its own."""
-    script.answers["preflight"] = Preflighted(plan=PLANS["resolve"][0])
+    script.answers["preflight"] = PreflightResult(plan=PLANS["resolve"][0])
     script.fail("restore_initial_cluster_state")
     holds = script.block("note_hold")
     async with playing(client, script) as scripted:
@@ -173,7 +173,7 @@ async def test_an_abort_that_comes_with_the_start_is_told_after_it(client: Clien
 async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
     client: Client, script: Script
 ) -> None:
-    script.answers["preflight"] = Preflighted(plan=RESUMING)
+    script.answers["preflight"] = PreflightResult(plan=RESUMING)
     script.fail("restore_initial_cluster_state")
     guarding = script.block(GUARD)
     async with playing(client, script, max_cached_workflows=0) as scripted:
@@ -185,7 +185,7 @@ async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
         await again.execute_update("resolve", {"choice": "abandon", "by": "ann"})
         with pytest.raises(WorkflowFailureError, match="Workflow execution failed"):
             await asyncio.wait_for(again.result(), WITHIN)
-    assert script.orders[GUARD]["fence"]["furthest"] == "restoring"
+    assert script.inputs[GUARD]["fence"]["furthest"] == "restoring"
     assert script.calls[-1] == "close_replacement_record"
 
 

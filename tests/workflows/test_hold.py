@@ -11,10 +11,10 @@ from temporalio.client import (
 )
 from temporalio.exceptions import ApplicationError, CancelledError
 
-from replace_etcd.models.orders import NodeTaken, Preflighted, RemovalSettled
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.models.steps import NodeTaken, PreflightResult, RemovalSettled
 from tests.support.holds import Handle, asked, dead_node, held, resuming
 from tests.support.needs import some_of
 from tests.support.order_of_steps import (
@@ -28,7 +28,7 @@ from tests.support.order_of_steps import (
     UNCORDON,
     UTILITY,
 )
-from tests.support.script import BACKUP, PINS, PLAN, REFUSING
+from tests.support.script import BACKUP, PLAN, REFUSING, TARGET
 from tests.support.scripted_worker import ScriptedWorker
 from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
@@ -49,7 +49,7 @@ async def test_a_step_past_the_removal_rests_safely_and_asks(scripted: ScriptedW
     assert progress.choices == ["resolve retry", "resolve abandon"]
     assert progress.deadline is not None
     assert scripted.script.calls[-5:] == RESTED[:-1]
-    assert failing in scripted.script.orders["note_hold"]["reason"]
+    assert failing in scripted.script.inputs["note_hold"]["reason"]
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "tomorrow"})
     error, result = await scripted.failure(handle)
     assert (error.type, result.outcome) == ("LeftIncomplete", Outcome.LEFT_INCOMPLETE)
@@ -61,7 +61,7 @@ async def test_a_step_past_the_removal_rests_safely_and_asks(scripted: ScriptedW
 async def test_retry_looks_again_and_goes_on_from_what_is_there(scripted: ScriptedWorker) -> None:
     handle = await held(scripted, "promote_member")
     before = len(scripted.script.calls)
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(Phase.ADDING, new_member_id="b2"))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.ADDING, new_member_id="b2"))
     await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
     result = await handle.result()
     assert result.outcome is Outcome.REPLACED
@@ -72,10 +72,10 @@ async def test_retry_looks_again_and_goes_on_from_what_is_there(scripted: Script
 
 async def test_a_retry_that_is_refused_holds_again_with_the_refusal(scripted: ScriptedWorker) -> None:
     handle = await held(scripted, "add_member")
-    scripted.script.answers["preflight"] = Preflighted(plan=REFUSING)
+    scripted.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
     await asyncio.wait_for(scripted.script.begun["stand_guard"].wait(), 30)
-    assert "1 of 3\nrecover it\nmeanwhile " in scripted.script.orders["note_hold"]["reason"]
+    assert "1 of 3\nrecover it\nmeanwhile " in scripted.script.inputs["note_hold"]["reason"]
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     _, result = await scripted.failure(handle)
     assert result.outcome is Outcome.LEFT_INCOMPLETE
@@ -133,11 +133,11 @@ async def test_a_half_done_replacement_goes_on_where_it_was_left(
     scripted: ScriptedWorker, step: Phase, steps: list[str]
 ) -> None:
     plan = resuming(step, new_member_id="b2" if step in (Phase.ADDING, Phase.RESTORING) else None)
-    scripted.script.answers["preflight"] = Preflighted(plan=plan)
+    scripted.script.answers["preflight"] = PreflightResult(plan=plan)
     result = await scripted.run()
     assert scripted.script.calls == ["preflight", *steps]
     assert (result.outcome, result.resumed_from, result.new_member_id) == (Outcome.REPLACED, step, "b2")
-    assert scripted.script.orders["claim_replacement_record"]["fence"]["heir_of"] == ["an-earlier-run"]
+    assert scripted.script.inputs["claim_replacement_record"]["fence"]["heir_of"] == ["an-earlier-run"]
 
 
 async def test_the_alarm_that_a_removed_member_has_left_is_disarmed_before_anything_else(
@@ -145,7 +145,7 @@ async def test_the_alarm_that_a_removed_member_has_left_is_disarmed_before_anyth
 ) -> None:
     """An earlier run ended between the removal and the disarm: until then every write is refused."""
     plan = resuming(Phase.CLEANING, alarm_stands=True)
-    scripted.script.answers["preflight"] = Preflighted(plan=plan)
+    scripted.script.answers["preflight"] = PreflightResult(plan=plan)
     assert (await scripted.run()).outcome is Outcome.REPLACED
     emptied = scripted.script.calls.index("disarm_alarm_of_removed_member")
     assert scripted.script.calls[emptied - 1 : emptied + 2] == [
@@ -161,7 +161,7 @@ async def test_a_run_that_was_reset_to_before_the_removal_looks_again(scripted: 
     begun = scripted.script.block("join_existing_on_delete")
     handle = await scripted.start()
     await asyncio.wait_for(begun.wait(), 30)
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(Phase.ADDING, new_member_id="b2"))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.ADDING, new_member_id="b2"))
     scripted.script.release("join_existing_on_delete")
     result = await handle.result()
     assert result.outcome is Outcome.REPLACED
@@ -175,7 +175,7 @@ async def test_room_that_somebody_takes_is_made_once_more(scripted: ScriptedWork
     begun = scripted.script.block("clean_data_directory")
     handle = await scripted.start()
     await asyncio.wait_for(begun.wait(), 30)
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(Phase.CLEANING))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
     scripted.script.release("clean_data_directory")
     result = await handle.result()
     assert result.outcome is Outcome.REPLACED
@@ -186,7 +186,7 @@ async def test_room_that_somebody_takes_is_made_once_more(scripted: ScriptedWork
 async def test_somebody_who_deletes_every_utility_pod_is_asked(scripted: ScriptedWorker) -> None:
     gone = ApplicationError("the utility Pod is gone", type="UtilityPodGone", non_retryable=True)
     scripted.script.always["clean_data_directory"] = gone
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(Phase.CLEANING))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
     await asyncio.wait_for(guarding.wait(), 30)
@@ -199,7 +199,7 @@ async def test_somebody_who_deletes_every_utility_pod_is_asked(scripted: Scripte
 async def test_a_resumed_run_never_puts_the_flag_back_by_compensation(
     scripted: ScriptedWorker, step: Phase
 ) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(step, new_member_id="b2"))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(step, new_member_id="b2"))
     scripted.script.fail("restore_update_strategy")
     error, _ = await scripted.failure(await scripted.start())
     assert error.type == "LeftIncomplete"
@@ -239,7 +239,7 @@ async def test_an_abort_after_the_removal_finishes_forward(scripted: ScriptedWor
 
 
 async def test_a_dead_node_asks_before_anything_changes(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=dead_node(can_move=False))
+    scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=False))
     handle = await scripted.start()
     progress = await asked(handle)
     assert progress.phase is Phase.HELD
@@ -248,37 +248,37 @@ async def test_a_dead_node_asks_before_anything_changes(scripted: ScriptedWorker
     with pytest.raises(WorkflowUpdateFailedError) as caught:
         await handle.execute_update("confirm_node_down", {"by": "ann"})
     assert "does not wait for confirm_node_down" in str(caught.value.cause)
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN)
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN)
     await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
     assert (await handle.result()).outcome is Outcome.REPLACED
     assert "delete_pod_of_dead_node" not in scripted.script.calls
 
 
 async def test_a_machine_that_is_confirmed_to_be_off_lets_its_pod_go(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=dead_node(can_move=True))
+    scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
     handle = await scripted.start()
     assert "confirm_node_down" in (await asked(handle)).choices
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN)
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN)
     await handle.execute_update("confirm_node_down", {"by": "ann", "reason": "power is off"})
     assert (await handle.result()).outcome is Outcome.REPLACED
-    order = scripted.script.orders["delete_pod_of_dead_node"]
-    assert (order["by"], order["reason"]) == ("ann", "power is off")
+    input = scripted.script.inputs["delete_pod_of_dead_node"]
+    assert (input["by"], input["reason"]) == ("ann", "power is off")
 
 
 async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: ScriptedWorker) -> None:
     """Then the replica is elsewhere, and is looked at like any one whose member is removed."""
-    pins = PINS.model_copy(update={"node_ready": False, "volume_to_leave": "pv-1"})
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update={"pins": pins}))
+    target = TARGET.model_copy(update={"node_ready": False, "volume_to_leave": "pv-1"})
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     released = scripted.script.block("release_volume_claim")
     handle = await scripted.start()
     assert "confirm_node_down" in (await asked(handle)).choices
     await handle.execute_update("confirm_node_down", {"by": "ann", "reason": "power is off"})
     await asyncio.wait_for(released.wait(), 30)
     calls = scripted.script.calls
-    order = ["protect_survivors", "delete_pod_of_dead_node", "remove_member", "release_volume_claim"]
-    assert [call for call in calls if call in order] == order
+    input = ["protect_survivors", "delete_pod_of_dead_node", "remove_member", "release_volume_claim"]
+    assert [call for call in calls if call in input] == input
     assert not {"take_node", "delete_pod_disruption_budget", "clean_data_directory"} & set(calls)
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(Phase.CLEANING))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
     scripted.script.release("release_volume_claim")
     assert (await handle.result()).outcome is Outcome.REPLACED
     assert calls.count("remove_member") == 1
@@ -288,20 +288,20 @@ async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: 
 
 
 async def test_a_pod_that_moved_from_a_dead_node_is_what_was_approved(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=dead_node(can_move=True))
+    scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
     handle = await scripted.start(require_approval=True)
     await asked(handle)
     await handle.execute_update("approve", {"approver": "ann"})
     while (await asked(handle)).waiting_for != "node":
         pass
-    moved = PINS.model_copy(update={"node": "node-3", "node_uid": "uid-3", "pod_uid": "moved"})
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update={"pins": moved}))
+    moved = TARGET.model_copy(update={"node": "node-3", "node_uid": "uid-3", "pod_uid": "moved"})
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": moved}))
     await handle.execute_update("confirm_node_down", {"by": "ann"})
     assert (await handle.result()).outcome is Outcome.REPLACED
 
 
 async def test_a_dead_node_that_is_given_up_leaves_nothing(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=dead_node(can_move=True))
+    scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
     handle = await scripted.start()
     await asked(handle)
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
@@ -315,7 +315,7 @@ async def test_a_node_that_had_to_be_waited_for_is_looked_at_again(scripted: Scr
     result = await scripted.run()
     assert result.outcome is Outcome.REPLACED
     assert scripted.script.calls.count("preflight") == 2
-    assert scripted.script.orders["take_node"]["fence"]["phase"] == "waiting_for_node"
+    assert scripted.script.inputs["take_node"]["fence"]["phase"] == "waiting_for_node"
 
 
 async def waiting_for_the_node(scripted: ScriptedWorker) -> Handle:
@@ -329,7 +329,7 @@ async def waiting_for_the_node(scripted: ScriptedWorker) -> Handle:
 
 async def test_a_world_that_moved_while_the_node_was_waited_for_is_put_back(scripted: ScriptedWorker) -> None:
     handle = await waiting_for_the_node(scripted)
-    scripted.script.answers["preflight"] = Preflighted(plan=REFUSING)
+    scripted.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     scripted.script.release("take_node")
     error, _ = await scripted.failure(handle)
     assert error.type == "RolledBack"
@@ -340,12 +340,12 @@ async def test_a_pod_that_left_the_node_that_was_taken_for_it_gives_that_node_ba
     scripted: ScriptedWorker,
 ) -> None:
     handle = await waiting_for_the_node(scripted)
-    moved = PLAN.model_copy(update={"pins": PINS.model_copy(update={"node": "elsewhere"})})
-    scripted.script.answers["preflight"] = Preflighted(plan=moved)
+    moved = PLAN.model_copy(update={"target": TARGET.model_copy(update={"node": "elsewhere"})})
+    scripted.script.answers["preflight"] = PreflightResult(plan=moved)
     scripted.script.release("take_node")
     error, _ = await scripted.failure(handle)
     assert (error.type, "has left" in error.message) == ("RolledBack", True)
-    assert scripted.script.orders[UNCORDON]["pins"]["node"] == PINS.node
+    assert scripted.script.inputs[UNCORDON]["pins"]["node"] == TARGET.node
 
 
 async def test_a_removal_that_a_person_made_while_the_node_was_waited_for_is_respected(
@@ -353,7 +353,7 @@ async def test_a_removal_that_a_person_made_while_the_node_was_waited_for_is_res
 ) -> None:
     """The survivors get the strict budget first; what this run has changed can still be put back."""
     handle = await waiting_for_the_node(scripted)
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming(Phase.CLEANING))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
     scripted.script.fail("take_snapshot")
     scripted.script.release("take_node")
     error, _ = await scripted.failure(handle)
@@ -387,14 +387,14 @@ async def test_words_that_nobody_waits_for_are_rejected(scripted: ScriptedWorker
     await handle.result()
 
 
-def resuming_plan(**pins: Any) -> Plan:
+def resuming_plan(**target: Any) -> Plan:
     """A plan that goes on with what an earlier run has begun: its budget is away, its edit stands."""
     plan = resuming(Phase.PROTECTING)
-    assert plan.pins is not None
+    assert plan.target is not None
     assert plan.resume is not None
     return plan.model_copy(
         update={
-            "pins": plan.pins.model_copy(update=pins),
+            "target": plan.target.model_copy(update=target),
             "resume": plan.resume.model_copy(update={"backup": BACKUP}),
         }
     )
@@ -408,7 +408,7 @@ def resuming_plan(**pins: Any) -> Plan:
 async def test_what_an_earlier_run_has_begun_goes_back_even_where_the_next_run_stops_at_once(
     scripted: ScriptedWorker, failing: str, cancelled: bool
 ) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming_plan())
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming_plan())
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
     begun = scripted.script.block(failing)
     handle = await scripted.start()
@@ -423,13 +423,13 @@ async def test_what_an_earlier_run_has_begun_goes_back_even_where_the_next_run_s
         await handle.result()
     first = scripted.script.calls.index(failing) + 1
     assert scripted.script.calls[first:][:7] == ["settle_removal", *ROLL_BACK_ORDER]
-    assert scripted.script.orders[BUDGET]["backup"] == BACKUP.model_dump(mode="json")
+    assert scripted.script.inputs[BUDGET]["backup"] == BACKUP.model_dump(mode="json")
 
 
 async def test_a_dead_node_that_the_next_run_gives_up_leaves_nothing_of_the_earlier_run(
     scripted: ScriptedWorker,
 ) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming_plan(node_ready=False))
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming_plan(node_ready=False))
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
     handle = await scripted.start()
     await asked(handle)
@@ -442,7 +442,7 @@ async def test_the_next_run_rolls_nothing_back_while_an_earlier_removal_may_come
     scripted: ScriptedWorker,
 ) -> None:
     """The flag goes back only where the member stays."""
-    scripted.script.answers["preflight"] = Preflighted(plan=resuming_plan())
+    scripted.script.answers["preflight"] = PreflightResult(plan=resuming_plan())
     scripted.script.fail("take_node")
     error, result = await scripted.failure(await scripted.start())
     assert error.type == "LeftIncomplete"
@@ -455,9 +455,9 @@ async def test_the_next_run_past_the_removal_that_gives_a_dead_node_up_puts_the_
     scripted: ScriptedWorker,
 ) -> None:
     plan = resuming(Phase.CLEANING)
-    assert plan.pins is not None
-    dead = plan.model_copy(update={"pins": plan.pins.model_copy(update={"node_ready": False})})
-    scripted.script.answers["preflight"] = Preflighted(plan=dead)
+    assert plan.target is not None
+    dead = plan.model_copy(update={"target": plan.target.model_copy(update={"node_ready": False})})
+    scripted.script.answers["preflight"] = PreflightResult(plan=dead)
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
     assert "resolve with abandon and start again with --new-volume" in (await asked(handle)).reason
@@ -475,7 +475,7 @@ async def unknown(scripted: ScriptedWorker) -> Handle:
 
 
 async def retried(scripted: ScriptedWorker, handle: Handle, plan: Plan) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=plan)
+    scripted.script.answers["preflight"] = PreflightResult(plan=plan)
     await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
 
 
@@ -501,7 +501,7 @@ async def test_a_retry_sends_no_second_removal_while_the_first_may_come(scripted
     await retried(scripted, handle, resuming(Phase.PROTECTING))
     await given_up(scripted, handle)
     assert scripted.script.calls[before : before + 2] == ["preflight", "settle_removal"]
-    assert scripted.script.orders["settle_removal"]["fence"]["phase"] == "removing"
+    assert scripted.script.inputs["settle_removal"]["fence"]["phase"] == "removing"
     assert "remove_member" not in scripted.script.calls[before:]
     assert UNCORDON not in scripted.script.calls
 
@@ -521,7 +521,7 @@ async def test_a_retry_of_a_removal_that_is_lost_has_a_way_back_again(scripted: 
         "settle_removal",
         *ROLL_BACK_ORDER,
     ]
-    assert scripted.script.orders["take_snapshot"]["fence"]["phase"] == "snapshotting"
+    assert scripted.script.inputs["take_snapshot"]["fence"]["phase"] == "snapshotting"
 
 
 async def test_a_utility_pod_that_does_not_go_keeps_nobody_from_being_asked(scripted: ScriptedWorker) -> None:
@@ -532,5 +532,5 @@ async def test_a_utility_pod_that_does_not_go_keeps_nobody_from_being_asked(scri
     error, result = await scripted.failure(await scripted.start(limits={"hold": "PT3H"}))
     assert error.type == "LeftIncomplete"
     assert "the utility Pod is not gone, and the node stays cordoned" in result.reason
-    assert result.reason in scripted.script.orders["close_replacement_record"]["reason"]
+    assert result.reason in scripted.script.inputs["close_replacement_record"]["reason"]
     assert UNCORDON not in scripted.script.calls

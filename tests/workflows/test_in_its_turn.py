@@ -6,25 +6,27 @@ import pytest
 from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError, CancelledError
 
-from replace_etcd.models.orders import NodeTaken, Preflighted, RemovalSettled
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
+from replace_etcd.models.steps import NodeTaken, PreflightResult, RemovalSettled
 from tests.support.holds import asked, resuming
 from tests.support.scripted_worker import ScriptedWorker
 
 NOT_SENT = RemovalSettled(may_be_sent=True, only_an_earlier_one=True)
 
 
-def in_its_turn(**pins: object) -> Plan:
+def follows_earlier_removal(**target: object) -> Plan:
     """The plan of a later run; the new member of an earlier one is lost with its node."""
     plan = resuming(Phase.PROTECTING)
-    assert plan.pins is not None
-    return plan.model_copy(update={"pins": plan.pins.model_copy(update={"in_its_turn": True, **pins})})
+    assert plan.target is not None
+    return plan.model_copy(
+        update={"target": plan.target.model_copy(update={"follows_earlier_removal": True, **target})}
+    )
 
 
 async def test_the_survivors_are_guarded_while_a_node_is_waited_for(scripted: ScriptedWorker) -> None:
-    dead = in_its_turn(node_ready=False, volume_to_leave="pv")
-    scripted.script.answers["preflight"] = Preflighted(plan=dead)
+    dead = follows_earlier_removal(node_ready=False, volume_to_leave="pv")
+    scripted.script.answers["preflight"] = PreflightResult(plan=dead)
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
     await asked(handle)
@@ -42,7 +44,10 @@ async def test_the_survivors_are_guarded_while_a_node_is_waited_for(scripted: Sc
 async def test_a_retry_goes_on_after_a_failure_before_its_removal(
     scripted: ScriptedWorker, failing: str, kind: str
 ) -> None:
-    scripted.script.answers |= {"preflight": Preflighted(plan=in_its_turn()), "settle_removal": NOT_SENT}
+    scripted.script.answers |= {
+        "preflight": PreflightResult(plan=follows_earlier_removal()),
+        "settle_removal": NOT_SENT,
+    }
     scripted.script.fail(failing, kind)
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
@@ -53,11 +58,11 @@ async def test_a_retry_goes_on_after_a_failure_before_its_removal(
     assert (await handle.result()).outcome == "replaced"
     assert "remove_member" in scripted.script.calls[before:]
     # A retry of the activity must not write `cleaning` over `removing`.
-    assert scripted.script.orders["remove_member"]["fence"]["phase"] == "snapshotting"
+    assert scripted.script.inputs["remove_member"]["fence"]["phase"] == "snapshotting"
 
 
 async def test_who_stops_it_instead_of_an_approval_has_nothing_changed(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=in_its_turn())
+    scripted.script.answers["preflight"] = PreflightResult(plan=follows_earlier_removal())
     handle = await scripted.start(require_approval=True)
     await asked(handle)
     scripted.script.requests_cancellation_of = handle
@@ -69,7 +74,10 @@ async def test_who_stops_it_instead_of_an_approval_has_nothing_changed(scripted:
 
 
 async def test_a_stop_after_the_first_change_lets_it_finish(scripted: ScriptedWorker) -> None:
-    scripted.script.answers |= {"preflight": Preflighted(plan=in_its_turn()), "settle_removal": NOT_SENT}
+    scripted.script.answers |= {
+        "preflight": PreflightResult(plan=follows_earlier_removal()),
+        "settle_removal": NOT_SENT,
+    }
     begun = scripted.script.block("take_snapshot")
     handle = await scripted.start()
     await asyncio.wait_for(begun.wait(), 30)
@@ -79,7 +87,10 @@ async def test_a_stop_after_the_first_change_lets_it_finish(scripted: ScriptedWo
 
 
 async def test_a_member_that_answers_again_is_left_at_once(scripted: ScriptedWorker) -> None:
-    scripted.script.answers |= {"preflight": Preflighted(plan=in_its_turn()), "settle_removal": NOT_SENT}
+    scripted.script.answers |= {
+        "preflight": PreflightResult(plan=follows_earlier_removal()),
+        "settle_removal": NOT_SENT,
+    }
     scripted.script.always["evict_failed_pod"] = ApplicationError("it answers again", type="Recovered")
     guarding = scripted.script.block("stand_guard")
     await scripted.start()
@@ -88,15 +99,18 @@ async def test_a_member_that_answers_again_is_left_at_once(scripted: ScriptedWor
 
 
 async def test_an_approval_binds_it_to_the_member(scripted: ScriptedWorker) -> None:
-    scripted.script.answers |= {"preflight": Preflighted(plan=in_its_turn()), "settle_removal": NOT_SENT}
+    scripted.script.answers |= {
+        "preflight": PreflightResult(plan=follows_earlier_removal()),
+        "settle_removal": NOT_SENT,
+    }
     scripted.script.answers["take_node"] = NodeTaken(waited=True)
     taking, guarding = scripted.script.block("take_node"), scripted.script.block("stand_guard")
     handle = await scripted.start(require_approval=True, failed_replica=None)
     await asked(handle)
     await handle.execute_update("approve", {"approver": "ann"})
     await asyncio.wait_for(taking.wait(), 30)
-    scripted.script.answers["preflight"] = Preflighted(
-        plan=in_its_turn(replica="kube-etcd-2", member_id="c2")
+    scripted.script.answers["preflight"] = PreflightResult(
+        plan=follows_earlier_removal(replica="kube-etcd-2", member_id="c2")
     )
     scripted.script.release("take_node")
     await asyncio.wait_for(guarding.wait(), 30)
@@ -105,7 +119,7 @@ async def test_an_approval_binds_it_to_the_member(scripted: ScriptedWorker) -> N
 
 
 async def test_an_earlier_release_says_only_that_it_was_not_sent(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=in_its_turn())
+    scripted.script.answers["preflight"] = PreflightResult(plan=follows_earlier_removal())
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
     scripted.script.fail("remove_member", "OutcomeUnknown")
     guarding = scripted.script.block("stand_guard")
@@ -115,7 +129,7 @@ async def test_an_earlier_release_says_only_that_it_was_not_sent(scripted: Scrip
 
 
 async def test_the_survivors_keep_a_budget(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=in_its_turn())
+    scripted.script.answers["preflight"] = PreflightResult(plan=follows_earlier_removal())
     assert (await (await scripted.start()).result()).outcome == "replaced"
     calls = scripted.script.calls
     assert "delete_pod_disruption_budget" not in calls

@@ -6,12 +6,12 @@ from itertools import pairwise
 import pytest
 from temporalio.api.enums.v1 import EventType
 
-from replace_etcd.models.orders import BudgetDeleted, Preflighted
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import BudgetDeleted, PreflightResult
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.declared import COMPENSATIONS, WAITS
 from tests.support.order_of_steps import JOIN, MAKE_ROOM, RESTORE
-from tests.support.script import PINS, PLAN
+from tests.support.script import PLAN, TARGET
 from tests.support.scripted_worker import ScriptedWorker
 
 
@@ -61,8 +61,8 @@ async def test_a_budget_that_its_controller_keeps_is_not_deleted_and_the_node_is
     scripted: ScriptedWorker,
 ) -> None:
     """Or the cordon of another replacement would keep the new member from starting."""
-    pins = PINS.model_copy(update={"pdb_mode": "keep"})
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update={"pins": pins}))
+    target = TARGET.model_copy(update={"pdb_mode": "keep"})
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     await scripted.run(drain="replica")
     assert "take_node" in scripted.script.calls
     assert "delete_pod_disruption_budget" not in scripted.script.calls
@@ -71,27 +71,27 @@ async def test_a_budget_that_its_controller_keeps_is_not_deleted_and_the_node_is
 async def test_the_eviction_knows_until_when_the_member_was_seen_to_fail(scripted: ScriptedWorker) -> None:
     result = await scripted.run()
     (seen,) = (step.finished_at for step in result.steps if step.name == "watch_failed_member")
-    told = scripted.script.orders["evict_failed_pod"]["seen_to_fail_at"]
+    told = scripted.script.inputs["evict_failed_pod"]["seen_to_fail_at"]
     assert datetime.fromisoformat(told) == seen
-    assert scripted.script.orders["delete_pod_disruption_budget"]["seen_to_fail_at"] == told
+    assert scripted.script.inputs["delete_pod_disruption_budget"]["seen_to_fail_at"] == told
     later = seen + timedelta(minutes=1)  # the deletion's turn came late, and it has looked once more
     scripted.script.answers["delete_pod_disruption_budget"] = BudgetDeleted(seen_to_fail_at=later)
     await scripted.run()
-    assert datetime.fromisoformat(scripted.script.orders["evict_failed_pod"]["seen_to_fail_at"]) == later
+    assert datetime.fromisoformat(scripted.script.inputs["evict_failed_pod"]["seen_to_fail_at"]) == later
     await scripted.run(pod_disruption_budget="keep")
-    assert scripted.script.orders["evict_failed_pod"]["seen_to_fail_at"] is None
+    assert scripted.script.inputs["evict_failed_pod"]["seen_to_fail_at"] is None
 
 
 @pytest.mark.parametrize("budget", ["delete", "keep"])
 async def test_whoever_watches_it_knows_since_when_the_preflight_has(
     scripted: ScriptedWorker, budget: str
 ) -> None:
-    looked = PLAN.model_copy(update={"silent_seconds": 2.5})
-    scripted.script.answers["preflight"] = Preflighted(plan=looked)
+    preflight_result = PLAN.model_copy(update={"silent_seconds": 2.5})
+    scripted.script.answers["preflight"] = PreflightResult(plan=preflight_result)
     handle = await scripted.start(pod_disruption_budget=budget)
     await handle.result()
     watches = "watch_failed_member" if budget == "delete" else "evict_failed_pod"
-    since = datetime.fromisoformat(scripted.script.orders[watches]["silent_since"])
+    since = datetime.fromisoformat(scripted.script.inputs[watches]["silent_since"])
     ended = [
         event.event_time.ToDatetime(UTC)
         async for event in handle.fetch_history_events()
@@ -104,7 +104,7 @@ async def test_on_the_way_forward_the_node_stays_ours_until_the_last_restart(
     scripted: ScriptedWorker,
 ) -> None:
     await scripted.run()
-    assert scripted.script.orders["uncordon_node"]["keeps_it"]
+    assert scripted.script.inputs["uncordon_node"]["keeps_it"]
 
 
 async def test_draining_the_replica_moves_no_other_pod(scripted: ScriptedWorker) -> None:
@@ -117,11 +117,11 @@ async def test_draining_the_replica_moves_no_other_pod(scripted: ScriptedWorker)
 async def test_unless_told_a_drain_is_what_the_preflight_found_fit(
     scripted: ScriptedWorker, found: str, drains: bool
 ) -> None:
-    pins = PINS.model_copy(update={"drain_mode": found})
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update={"pins": pins}))
+    target = TARGET.model_copy(update={"drain_mode": found})
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     await scripted.run()
     assert ("drain_node" in scripted.script.calls) == drains
-    assert "drain" not in scripted.script.orders["preflight"]  # workers of the first release refuse `auto`
+    assert "drain" not in scripted.script.inputs["preflight"]  # workers of the first release refuse `auto`
 
 
 async def test_the_failed_replica_may_be_left_out(scripted: ScriptedWorker) -> None:
@@ -132,22 +132,22 @@ async def test_the_failed_replica_may_be_left_out(scripted: ScriptedWorker) -> N
 async def test_every_order_is_numbered_and_names_its_phase(scripted: ScriptedWorker) -> None:
     handle = await scripted.start()
     await handle.result()
-    fences = [scripted.script.orders[name]["fence"] for name in scripted.script.calls[1:]]
+    fences = [scripted.script.inputs[name]["fence"] for name in scripted.script.calls[1:]]
     assert [fence["generation"] for fence in fences] == list(range(1, len(fences) + 1))
     assert {fence["first_run_id"] for fence in fences} == {handle.first_execution_run_id}
-    assert scripted.script.orders["cordon_node"]["fence"]["phase"] == "draining"
-    assert scripted.script.orders["add_member"]["fence"]["phase"] == "adding"
+    assert scripted.script.inputs["cordon_node"]["fence"]["phase"] == "draining"
+    assert scripted.script.inputs["add_member"]["fence"]["phase"] == "adding"
 
 
 async def test_the_wipe_names_the_utility_pod_that_was_seen(scripted: ScriptedWorker) -> None:
     await scripted.run()
-    order = scripted.script.orders["clean_data_directory"]
-    assert (order["utility_uid"], order["member_inode"]) == ("uid-utility", "7")
+    input = scripted.script.inputs["clean_data_directory"]
+    assert (input["utility_uid"], input["member_inode"]) == ("uid-utility", "7")
 
 
 async def test_a_volume_for_one_pod_at_a_time_is_mounted_after_the_eviction(scripted: ScriptedWorker) -> None:
-    exclusive = PLAN.model_copy(update={"pins": PINS.model_copy(update={"claim_is_exclusive": True})})
-    scripted.script.answers["preflight"] = Preflighted(plan=exclusive)
+    exclusive = PLAN.model_copy(update={"target": TARGET.model_copy(update={"claim_is_exclusive": True})})
+    scripted.script.answers["preflight"] = PreflightResult(plan=exclusive)
     await scripted.run()
     calls = scripted.script.calls
     assert calls.index("evict_failed_pod") < calls.index("create_utility_pod") < calls.index("remove_member")
@@ -164,11 +164,11 @@ async def test_in_a_fleet_those_without_a_budget_come_first_and_what_waits_keeps
         async for event in handle.fetch_history_events()
         if event.HasField("activity_task_scheduled_event_attributes")
     ]
-    queues = {order.activity_type.name: order.task_queue.name for order in scheduled}
+    queues = {input.activity_type.name: input.task_queue.name for input in scheduled}
     assert {name for name, queue in queues.items() if queue == waits_of(scripted.queue)} == WAITS & set(
         queues
     )
-    turns = {order.activity_type.name: order.priority.priority_key for order in scheduled}
+    turns = {input.activity_type.name: input.priority.priority_key for input in scheduled}
     first = {"evict_failed_pod", "protect_survivors"}
     assert {turns[name] for name in first | set(COMPENSATIONS) & set(turns)} == {1}
     assert {turns[name] for name in ("delete_pod_disruption_budget", "add_member", "verify_replacement")} == {

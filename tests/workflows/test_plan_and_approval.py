@@ -3,12 +3,12 @@
 import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import PreflightResult
 from tests.support.holds import asked, waiting
 from tests.support.order_of_steps import MAKE_ROOM
-from tests.support.script import PINS, PLAN
+from tests.support.script import PLAN, TARGET
 from tests.support.scripted_worker import ScriptedWorker
 
 
@@ -34,8 +34,8 @@ async def test_nothing_changes_before_somebody_approves(scripted: ScriptedWorker
 async def test_a_plan_that_moved_while_it_waited_is_refused(scripted: ScriptedWorker) -> None:
     handle = await scripted.start(require_approval=True)
     await waiting(handle)
-    moved = PLAN.model_copy(update={"pins": PINS.model_copy(update={"pod_uid": "another"})})
-    scripted.script.answers["preflight"] = Preflighted(plan=moved)
+    moved = PLAN.model_copy(update={"target": TARGET.model_copy(update={"pod_uid": "another"})})
+    scripted.script.answers["preflight"] = PreflightResult(plan=moved)
     await handle.execute_update("approve", {"approver": "ann"})
     error, result = await scripted.failure(handle)
     assert (error.type, result.outcome) == ("PreflightRefused", Outcome.REFUSED)
@@ -49,14 +49,14 @@ async def test_a_node_that_is_back_is_no_change_to_what_was_approved(
     scripted: ScriptedWorker, also: dict[str, str], outcome: Outcome
 ) -> None:
     """The run itself has asked for it; whatever else has changed nobody has approved."""
-    dead = PINS.model_copy(update={"node_ready": False, "node_lease": "then"})
-    scripted.script.answers["preflight"] = Preflighted(plan=PLAN.model_copy(update={"pins": dead}))
+    dead = TARGET.model_copy(update={"node_ready": False, "node_lease": "then"})
+    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": dead}))
     handle = await scripted.start(require_approval=True)
     await waiting(handle)
     await handle.execute_update("approve", {"approver": "ann"})
     assert (await asked(handle)).phase is Phase.HELD
-    back = PLAN.model_copy(update={"pins": PINS.model_copy(update=also)})
-    scripted.script.answers["preflight"] = Preflighted(plan=back)
+    back = PLAN.model_copy(update={"target": TARGET.model_copy(update=also)})
+    scripted.script.answers["preflight"] = PreflightResult(plan=back)
     await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
     if outcome is Outcome.REPLACED:
         assert (await handle.result()).outcome is outcome

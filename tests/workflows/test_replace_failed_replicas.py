@@ -16,16 +16,16 @@ from replace_etcd.models.failed_replicas import (
     RunningReplacements,
 )
 from replace_etcd.models.notice import sentence
-from replace_etcd.models.orders import Preflighted
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.survey import Replacement, Surveyed
+from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.survey import Replacement, SurveyResult
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.failed_replicas import page
 from tests.support.holds import asked, waiting
-from tests.support.script import PINS, PLAN, REFUSING
+from tests.support.script import PLAN, REFUSING, TARGET
 from tests.support.whole_node import etcd, has_failed, replacing
 from workflows import replace_failed_replicas
-from workflows.engine.failed_replicas import MOST_REPLICAS
+from workflows.fleet.replicas import MOST_REPLICAS
 
 OFF = {"node_ready": False, "node_lease": "then"}
 
@@ -79,10 +79,10 @@ class WholeNode:
             run_id = end.workflow_execution_continued_as_new_event_attributes.new_execution_run_id
         return found
 
-    def finds(self, **pins):
+    def finds(self, **target):
         """Let every preflight from now on find these pins."""
-        plan = PLAN.model_copy(update={"pins": PINS.model_copy(update=pins)})
-        self.script.answers["preflight"] = Preflighted(plan=plan)
+        plan = PLAN.model_copy(update={"target": TARGET.model_copy(update=target)})
+        self.script.answers["preflight"] = PreflightResult(plan=plan)
 
 
 @pytest.fixture
@@ -131,7 +131,7 @@ async def test_one_approval_replaces_all(whole):
 
 
 async def test_a_dry_run_lists_what_would_be_replaced(whole):
-    whole.script.answers["survey_etcd"] = Surveyed(
+    whole.script.answers["survey_etcd"] = SurveyResult(
         etcds=[
             etcd("cluster-a", Replacement.RESTORE, "no quorum"),
             *map(etcd, ("cluster-b", "cluster-c", "d")),
@@ -187,7 +187,7 @@ async def test_after_three_refusals_somebody_decides_about_the_rest(whole):
     has_failed(whole.script, "cluster-a", "cluster-b", "cluster-c", "cluster-d")
     run = await whole.start(at_once=1)
     await waiting(run)
-    whole.script.answers["preflight"] = Preflighted(plan=REFUSING)
+    whole.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     await run.execute_update("approve", {"approver": "ann"})
     progress = await asked(run)
     assert progress.choices == ["resolve retry", "resolve abandon"]
@@ -218,8 +218,8 @@ async def test_a_member_that_serves_again_is_no_failure(whole):
     run = await whole.start(max_refused=1, at_once=1)
     await waiting(run)
     healthy = [each.model_copy(update={"members": []}) for each in (etcd("cluster-a"), etcd("cluster-b"))]
-    whole.script.answers["preflight"] = Preflighted(plan=REFUSING)
-    whole.script.answers["survey_etcd"] = Surveyed(etcds=healthy)
+    whole.script.answers["preflight"] = PreflightResult(plan=REFUSING)
+    whole.script.answers["survey_etcd"] = SurveyResult(etcds=healthy)
     await run.execute_update("approve", {"approver": "ann"})
     result = await run.result()
     assert (result.outcome, result.counts) == (Outcome.REPLACED, {"recovered": 2})
@@ -236,7 +236,7 @@ async def test_a_pod_that_has_left_the_node_is_not_replaced(whole):
 async def test_the_rest_is_left_if_somebody_abandons_it(whole):
     run = await whole.start(at_once=1, max_refused=1)
     await waiting(run)
-    whole.script.answers["preflight"] = Preflighted(plan=REFUSING)
+    whole.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     await run.execute_update("approve", {"approver": "ann"})
     await asked(run)
     await run.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "the node is back"})
@@ -306,7 +306,7 @@ async def test_a_node_is_confirmed_to_be_off_once_for_all_replacements(whole, vo
     assert "claim_replacement_record" not in whole.script.calls
     await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
     await begun.wait()
-    assert whole.script.orders["delete_pod_of_dead_node"]["by"] == "ann"
+    assert whole.script.inputs["delete_pod_of_dead_node"]["by"] == "ann"
     assert "note_hold" not in whole.script.calls
     whole.finds(node="node-3", pod_uid="moved")
     whole.script.release("delete_pod_of_dead_node")

@@ -7,10 +7,10 @@ import pytest
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 
-from replace_etcd.models.orders import RemovalSettled
+from replace_etcd.models.janitor import JanitorAction
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
-from replace_etcd.models.restoring import Verdict
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import RemovalSettled
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, REQUESTED_BY, USER_CLUSTER
 from tests.support.interrupted import FIND, ONE, TAKE, found, records, restored
 from tests.support.needs import some_of
@@ -25,20 +25,20 @@ async def test_before_the_removal_everything_is_put_back(scripted: ScriptedWorke
     records(scripted.script, found())
     record = await restored(scripted)
     assert scripted.script.calls == [FIND, TAKE, *ROLL_BACK_ORDER]
-    assert (record.outcome, record.verdict) == (Outcome.INTERRUPTED, Verdict.INTERRUPTED)
+    assert (record.outcome, record.verdict) == (Outcome.INTERRUPTED, JanitorAction.INTERRUPTED)
     assert record.restored == list(ROLL_BACK_ORDER)
     assert record.reason.endswith("was ended from outside while draining; everything is back")
-    assert scripted.script.orders["restore_pod_disruption_budget"]["backup"] == BACKUP.model_dump(mode="json")
+    assert scripted.script.inputs["restore_pod_disruption_budget"]["backup"] == BACKUP.model_dump(mode="json")
 
 
 async def test_every_order_names_whom_it_inherits_from_and_the_new_holder(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     handle = await scripted.start_janitor(ONE)
     await handle.result()
-    fence = scripted.script.orders["delete_utility_pod"]["fence"]
+    fence = scripted.script.inputs["delete_utility_pod"]["fence"]
     assert fence["heir_of"] == ["the-first"]
     assert fence["first_run_id"] == handle.first_execution_run_id
-    taking = scripted.script.orders[TAKE]
+    taking = scripted.script.inputs[TAKE]
     assert (taking["from_first_run"], taking["by_hand"]) == ("the-first", None)
     assert taking["fence"]["generation"] == 0 < fence["generation"]
 
@@ -52,9 +52,9 @@ async def test_after_the_removal_it_rests_safely_and_can_be_resumed(
     # Where nobody can tell whether the member is removed, the node stays cordoned.
     rest = [step for step in REST if phase is not Phase.REMOVING or step != "uncordon_node"]
     assert scripted.script.calls == [FIND, TAKE, "settle_removal", *rest]
-    assert not scripted.script.orders.get("uncordon_node", {}).get("keeps_it")
+    assert not scripted.script.inputs.get("uncordon_node", {}).get("keeps_it")
     assert record.outcome is Outcome.INTERRUPTED
-    closed = scripted.script.orders["close_replacement_record"]
+    closed = scripted.script.inputs["close_replacement_record"]
     assert (closed["outcome"], closed["reason"]) == ("interrupted", record.reason)
     assert "the next start continues from there" in record.reason
     assert ("nobody can tell" in record.reason) == (phase is Phase.REMOVING)
@@ -77,12 +77,14 @@ async def test_a_removal_that_was_never_sent_is_rolled_back(scripted: ScriptedWo
 @pytest.mark.parametrize(
     "verdict",
     some_of(
-        [one for one in Verdict if one not in (Verdict.INTERRUPTED, Verdict.LOST)],
-        Verdict.RUNNING,
-        Verdict.UNKNOWN,
+        [one for one in JanitorAction if one not in (JanitorAction.INTERRUPTED, JanitorAction.LOST)],
+        JanitorAction.RUNNING,
+        JanitorAction.UNKNOWN,
     ),
 )
-async def test_what_is_not_interrupted_is_not_touched(scripted: ScriptedWorker, verdict: Verdict) -> None:
+async def test_what_is_not_interrupted_is_not_touched(
+    scripted: ScriptedWorker, verdict: JanitorAction
+) -> None:
     records(scripted.script, found(verdict))
     record = await restored(scripted)
     assert scripted.script.calls == [FIND]
@@ -99,7 +101,7 @@ async def test_of_two_janitors_one_ends_with_a_note(scripted: ScriptedWorker) ->
     records(scripted.script, found())
     scripted.script.fail(TAKE, "LockLost")
     record = await restored(scripted)
-    assert (record.verdict, record.outcome) == (Verdict.LOST, None)
+    assert (record.verdict, record.outcome) == (JanitorAction.LOST, None)
     assert "take_over_record went wrong; this run changes nothing any more" in record.reason
     assert scripted.script.calls == [FIND, TAKE]
 
@@ -108,7 +110,7 @@ async def test_one_that_loses_the_record_on_the_way_stops_there(scripted: Script
     records(scripted.script, found())
     scripted.script.fail("restore_flag_and_strategy", "LockLost")
     record = await restored(scripted)
-    assert (record.verdict, record.outcome) == (Verdict.LOST, None)
+    assert (record.verdict, record.outcome) == (JanitorAction.LOST, None)
     assert record.restored == ["restore_pod_disruption_budget"]
     assert scripted.script.calls[-1] == "restore_flag_and_strategy"
 
@@ -139,20 +141,21 @@ class TestByHand:
     WORD = {**ONE, "take_over": "its Temporal burnt down", "requested_by": "ann"}
 
     @pytest.mark.parametrize(
-        "verdict", some_of([Verdict.UNKNOWN, Verdict.STUCK, Verdict.CONCLUDED], Verdict.UNKNOWN)
+        "verdict",
+        some_of([JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED], JanitorAction.UNKNOWN),
     )
     async def test_a_person_may_say_what_temporal_cannot(
-        self, scripted: ScriptedWorker, verdict: Verdict
+        self, scripted: ScriptedWorker, verdict: JanitorAction
     ) -> None:
         records(scripted.script, found(verdict))
         record = await restored(scripted, self.WORD)
         assert record.outcome is Outcome.INTERRUPTED
         assert "was taken over by hand while draining: its Temporal burnt down (ann)" in record.reason
-        assert scripted.script.orders[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
+        assert scripted.script.inputs[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
 
     async def test_a_long_name_and_reason_end_no_run(self, scripted: ScriptedWorker) -> None:
         """Temporal ends a run whose search attribute is too long."""
-        records(scripted.script, found(Verdict.UNKNOWN))
+        records(scripted.script, found(JanitorAction.UNKNOWN))
         long = dict.fromkeys(("take_over", "requested_by"), "漢" * 1000)
         handle = await scripted.start_janitor({**ONE, **long})
         (record,) = (await handle.result()).records
@@ -161,15 +164,20 @@ class TestByHand:
         assert labels.get(REQUESTED_BY) == "漢" * 160
 
     async def test_why_it_had_ended_is_not_forgotten(self, scripted: ScriptedWorker) -> None:
-        records(scripted.script, found(Verdict.CONCLUDED, Phase.REMOVING, reason="a survivor was silent"))
+        records(
+            scripted.script, found(JanitorAction.CONCLUDED, Phase.REMOVING, reason="a survivor was silent")
+        )
         record = await restored(scripted, self.WORD)
         assert "before that: a survivor was silent" in record.reason
-        assert scripted.script.orders["close_replacement_record"]["reason"] == record.reason
+        assert scripted.script.inputs["close_replacement_record"]["reason"] == record.reason
 
     @pytest.mark.parametrize(
-        "verdict", some_of([Verdict.RUNNING, Verdict.SUCCEEDED, Verdict.BY_HAND], Verdict.RUNNING)
+        "verdict",
+        some_of(
+            [JanitorAction.RUNNING, JanitorAction.SUCCEEDED, JanitorAction.BY_HAND], JanitorAction.RUNNING
+        ),
     )
-    async def test_not_what_is_known_to_live(self, scripted: ScriptedWorker, verdict: Verdict) -> None:
+    async def test_not_what_is_known_to_live(self, scripted: ScriptedWorker, verdict: JanitorAction) -> None:
         records(scripted.script, found(verdict))
         record = await restored(scripted, self.WORD)
         assert (record.verdict, record.outcome) == (verdict, None)
@@ -198,15 +206,15 @@ class TestByHand:
 
 class TestSweep:
     async def test_each_interrupted_one_gets_a_run_of_its_own(self, scripted: ScriptedWorker) -> None:
-        records(scripted.script, found(), found(Verdict.RUNNING, user_cluster="user-cluster-2"))
+        records(scripted.script, found(), found(JanitorAction.RUNNING, user_cluster="user-cluster-2"))
         handle = await scripted.start_janitor()
         first, second = (await handle.result()).records
         assert first.reason == "restore-etcd.user-cluster-1 is started"
-        assert (second.verdict, second.reason) == (Verdict.RUNNING, "")
+        assert (second.verdict, second.reason) == (JanitorAction.RUNNING, "")
         child = scripted.client.get_workflow_handle("restore-etcd.user-cluster-1")
         await child.result()
         assert scripted.script.calls == [FIND, FIND, TAKE, *ROLL_BACK_ORDER]
-        assert scripted.script.orders[FIND]["user_cluster"] == "user-cluster-1"
+        assert scripted.script.inputs[FIND]["user_cluster"] == "user-cluster-1"
 
     async def test_the_restoration_outlives_the_sweep_and_keeps_a_second_one_out(
         self, scripted: ScriptedWorker
@@ -223,16 +231,16 @@ class TestSweep:
         await child.result()
 
     async def test_a_stuck_one_is_protected_and_not_taken(self, scripted: ScriptedWorker) -> None:
-        records(scripted.script, found(Verdict.STUCK, reason="no progress"))
+        records(scripted.script, found(JanitorAction.STUCK, reason="no progress"))
         (record,) = (await (await scripted.start_janitor()).result()).records
         assert scripted.script.calls == [FIND, "protect_stuck_replacement"]
-        assert scripted.script.orders["protect_stuck_replacement"]["why"] == "no progress"
-        assert record.verdict is Verdict.STUCK
+        assert scripted.script.inputs["protect_stuck_replacement"]["why"] == "no progress"
+        assert record.verdict is JanitorAction.STUCK
 
     async def test_one_that_cannot_be_protected_does_not_stop_the_sweep(
         self, scripted: ScriptedWorker
     ) -> None:
-        records(scripted.script, found(Verdict.STUCK, user_cluster="user-cluster-2"), found())
+        records(scripted.script, found(JanitorAction.STUCK, user_cluster="user-cluster-2"), found())
         scripted.script.fail("protect_stuck_replacement", "Forbidden")
         stuck, interrupted = (await (await scripted.start_janitor()).result()).records
         assert "protect_stuck_replacement went wrong" in stuck.reason

@@ -8,9 +8,9 @@ from temporalio.client import WorkflowHandle
 
 from replace_etcd.audit.views import story_of
 from replace_etcd.models.audit import EventKind
-from replace_etcd.models.notice import Asks
-from replace_etcd.models.orders import Preflighted
+from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import PreflightResult
 from tests.support.holds import PEOPLE, STORE, held, kinds, waiting
 from tests.support.interrupted import found, records, restored
 from tests.support.script import PLAN, REFUSING
@@ -50,7 +50,7 @@ async def test_a_plan_is_told_once_and_wakes_nobody(scripted: ScriptedWorker) ->
 
 
 async def test_a_refusal_is_told_with_its_reason(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = Preflighted(plan=REFUSING)
+    scripted.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     await ended(scripted)
     last = scripted.script.events[-1]
     assert (last.kind, last.outcome) == (EventKind.FINISHED, Outcome.REFUSED)
@@ -63,7 +63,7 @@ async def test_who_was_asked_and_who_answered_is_told_at_once(scripted: Scripted
     await waiting(handle)
     await until(lambda: len(scripted.script.notices) == 1 and "asked" in kinds(scripted.script))
     (notice,) = scripted.script.notices
-    assert (notice.event, notice.choices) == (Asks.WAITING_FOR_APPROVAL, ["approve", "decline"])
+    assert (notice.event, notice.choices) == (WaitReason.WAITING_FOR_APPROVAL, ["approve", "decline"])
     await handle.execute_update("approve", {"approver": "bob", "comment": "go"})
     await handle.result()
     approved = next(event for event in scripted.script.events if event.kind is EventKind.APPROVED)
@@ -72,7 +72,7 @@ async def test_who_was_asked_and_who_answered_is_told_at_once(scripted: Scripted
 
 async def test_a_hold_and_its_end_are_told(scripted: ScriptedWorker) -> None:
     handle = await held(scripted, "add_member")
-    await until(lambda: Asks.HELD in [notice.event for notice in scripted.script.notices])
+    await until(lambda: WaitReason.HELD in [notice.event for notice in scripted.script.notices])
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "tomorrow"})
     await asyncio.gather(handle.result(), return_exceptions=True)
     assert kinds(scripted.script)[-3:] == ["asked", "resolved", "finished"]

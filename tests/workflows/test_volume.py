@@ -2,13 +2,13 @@
 
 import pytest
 
-from replace_etcd.models.orders import Left, Preflighted, UtilityPodReady
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import LeftInPlace, PreflightResult, UtilityPodReady
 from tests.support.holds import waiting
-from tests.support.script import PINS, PLAN
+from tests.support.script import PLAN, TARGET
 
-KEEPING = PLAN.model_copy(update={"pins": PINS.model_copy(update={"keeps_old_data": True})})
+KEEPING = PLAN.model_copy(update={"target": TARGET.model_copy(update={"keeps_old_data": True})})
 FOR_STEPS = {"resources": {"requests": {"cpu": "0"}}, "database_bytes": 4096}
 
 
@@ -25,8 +25,8 @@ async def test_the_files_that_the_utility_pod_finds_are_in_the_plan_before_the_r
 
 
 async def test_kept_data_is_deleted_after_the_verification_and_may_be_left(scripted):
-    scripted.script.answers["preflight"] = Preflighted(plan=KEEPING)
-    scripted.script.answers["delete_old_data"] = Left(left=["the old data stays"])
+    scripted.script.answers["preflight"] = PreflightResult(plan=KEEPING)
+    scripted.script.answers["delete_old_data"] = LeftInPlace(left=["the old data stays"])
     result = await scripted.run()
     assert (result.outcome, result.left) == (Outcome.REPLACED, ["the old data stays"])
     assert scripted.script.calls[-3:] == [
@@ -46,15 +46,15 @@ async def test_kept_data_is_deleted_after_the_verification_and_may_be_left(scrip
     ids=["other resources", "data is kept", "data is no longer kept"],
 )
 async def test_what_may_differ_after_an_approval(scripted, approved, later, is_allowed):
-    scripted.script.answers["preflight"] = Preflighted(plan=approved)
+    scripted.script.answers["preflight"] = PreflightResult(plan=approved)
     handle = await scripted.start(require_approval=True)
     await waiting(handle)
-    assert scripted.script.orders["preflight"]["require_approval"]
-    scripted.script.answers["preflight"] = Preflighted(plan=later)
+    assert scripted.script.inputs["preflight"]["require_approval"]
+    scripted.script.answers["preflight"] = PreflightResult(plan=later)
     await handle.execute_update("approve", {"approver": "ann"})
     if not is_allowed:
         assert (await scripted.failure(handle))[1].outcome is Outcome.REFUSED
         return
     assert (await handle.result()).outcome is Outcome.REPLACED
-    assert not scripted.script.orders["preflight"]["require_approval"], "the trial Pod is not needed twice"
-    assert later.for_steps.items() <= scripted.script.orders["create_utility_pod"]["pins"].items()
+    assert not scripted.script.inputs["preflight"]["require_approval"], "the trial Pod is not needed twice"
+    assert later.for_steps.items() <= scripted.script.inputs["create_utility_pod"]["pins"].items()

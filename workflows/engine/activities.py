@@ -12,8 +12,8 @@ from temporalio.workflow import ActivityCancellationType
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import FINAL
-    from replace_etcd.models.orders import Done
     from replace_etcd.models.request import Limits
+    from replace_etcd.models.steps import StepResult
     from replace_etcd.step import BEFORE_OTHERS, options_of
     from replace_etcd.temporal.task_queues import waits_of
 
@@ -23,7 +23,7 @@ FIRST_PAUSE = timedelta(milliseconds=500)
 LONGEST_PAUSE = timedelta(seconds=15)
 
 O = TypeVar("O", bound=BaseModel)  # noqa: E741 - an order
-R = TypeVar("R", bound=Done)
+R = TypeVar("R", bound=StepResult)
 Activity = Callable[[Any, O], Awaitable[R]]
 
 
@@ -45,7 +45,7 @@ def timeouts_of(activity: Activity[O, R], limits: Limits | None = None) -> Timeo
 
 def start(
     activity: Activity[O, R],
-    order: O,
+    input: O,
     summary: str,
     *,
     timeouts: Timeouts | None = None,
@@ -53,7 +53,7 @@ def start(
 ) -> workflow.ActivityHandle[R]:
     """Start an activity that is no step of a replacement."""
     config = config_of(activity, summary, timeouts or timeouts_of(activity), final)
-    return workflow.start_activity_method(activity, order, **config)
+    return workflow.start_activity_method(activity, input, **config)
 
 
 def config_of(

@@ -19,12 +19,12 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
     from replace_etcd.models.audit import AuditEvent, EventKind
     from replace_etcd.models.failed_replicas import FailedReplicasRequest
-    from replace_etcd.models.notice import Asks, Notice
-    from replace_etcd.models.orders import Done, Preflighted, Undelivered
+    from replace_etcd.models.janitor import Restored
+    from replace_etcd.models.notice import Notice, WaitReason
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import ReplacementRequest
-    from replace_etcd.models.restoring import Restored
     from replace_etcd.models.result import Outcome, ReplacementResult, Step
+    from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
 
 TOLD_ELSEWHERE = {"steps", "plan", "replicas"}  # by events of their own
 
@@ -80,12 +80,14 @@ class AuditTrail:
         """From here on it is known which replica it is."""
         self._about["replica"] = replica
 
-    def step(self, step: Step, phase: Phase, result: Done | None) -> None:
+    def step(self, step: Step, phase: Phase, result: StepResult | None) -> None:
         """A step went through, or failed; what it has seen is the evidence."""
-        evidence = result.model_dump(mode="json", exclude={*Done.model_fields, "plan"}) if result else {}
+        evidence = (
+            result.model_dump(mode="json", exclude={*StepResult.model_fields, "plan"}) if result else {}
+        )
         said = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
         self.note(EventKind.STEP, **said)
-        if isinstance(result, Preflighted):
+        if isinstance(result, PreflightResult):
             self.note(EventKind.PLANNED, plan=result.plan.model_dump(mode="json"))
 
     def note_answer(self, kind: EventKind, answer: Input) -> None:
@@ -99,7 +101,7 @@ class AuditTrail:
         self.note(kind, **said)
         self.deliver()
 
-    def asks(self, asks: Asks, reason: str, choices: list[str], deadline: datetime) -> None:
+    def asks(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
         """People are asked, and those who are not looking are told."""
         self.note(
             EventKind.ASKED,
@@ -172,7 +174,7 @@ class AuditTrail:
         info = workflow.info()
         return self._events if info.run_id != info.first_execution_run_id else self._events[self._delivered :]
 
-    def _notice(self, event: Asks | Outcome, reason: str, **fields: Any) -> Notice:
+    def _notice(self, event: WaitReason | Outcome, reason: str, **fields: Any) -> Notice:
         info = workflow.info()
         return Notice(
             key=f"{info.run_id}:{len(self._events):04}",

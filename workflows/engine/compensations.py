@@ -75,7 +75,7 @@ class Compensations:
         try:
             await self._undo("delete_utility_pod", within=BEFORE_ANYBODY_IS_ASKED)
         except StepFailed as error:
-            if error.is_late:
+            if error.lost_lock:
                 raise
             return f"the utility Pod is not gone, and the node stays cordoned: {error.why}"
         if removed:
@@ -87,7 +87,7 @@ class Compensations:
             if name not in self._steps.to_undo:
                 continue
             activity, summary = IN_ORDER[name]
-            takes_backup = "backup" in options_of(activity).order.model_fields
+            takes_backup = "backup" in options_of(activity).input.model_fields
             fields: dict[str, Any] = {"backup": self.backup} if takes_backup else {}
-            said = summary.format(self._steps.pins)
+            said = summary.format(self._steps.target)
             await self._steps.run_compensation(activity, said, within=within, **fields)

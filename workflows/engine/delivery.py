@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import LATE
     from replace_etcd.models.audit import AuditEvent
     from replace_etcd.models.notice import Notice
-    from replace_etcd.models.orders import AuditOrder, NoticeOrder, Undelivered
+    from replace_etcd.models.steps import AuditInput, NoticeInput, Undelivered
 
 WORKFLOW_TYPE = "DeliverAudit"
 ID_PREFIX = "deliver-audit."
@@ -40,11 +40,11 @@ async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
     """Whether it got through."""
     try:
         if part.events:
-            order = AuditOrder(events=part.events)
+            input = AuditInput(events=part.events)
             summary = f"{len(part.events)} events"
-            await start(AuditActivities.append_audit_events, order, summary, timeouts=timeouts, final=LATE)
+            await start(AuditActivities.append_audit_events, input, summary, timeouts=timeouts, final=LATE)
         for notice in part.notices:
-            order_to_tell = NoticeOrder(notice=notice)
+            order_to_tell = NoticeInput(notice=notice)
             summary = notice.event.value
             await start(
                 NotificationActivities.send_notification,

@@ -32,7 +32,7 @@ class StepFailed(Exception):
         return self.kind == "MoreToPutBack"
 
     @property
-    def is_late(self) -> bool:
+    def lost_lock(self) -> bool:
         """Whether another order has the record, so that this run must not even compensate."""
         return self.kind in ("LockLost", "RemovalForgotten")
 

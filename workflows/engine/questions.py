@@ -12,7 +12,7 @@ from workflows.engine.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
-    from replace_etcd.models.notice import Asks
+    from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, Resolution, SignedReason
 
 APPROVAL, HELD, NODE_DOWN = "approval", "resolve", "node"
@@ -140,7 +140,7 @@ class Questions:
         now = workflow.now()
         self.open = Question(waiting_for, choices, now, now + limit, why)
         self._changed()
-        asks = Asks.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else Asks.HELD
+        asks = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
         self._audit.asks(asks, why, choices, self.open.deadline)
         try:
             await workflow.wait_condition(

@@ -23,13 +23,13 @@ class Removal(StrEnum):
         return self in (Removal.FOUND, Removal.REMOVED)
 
     @property
-    def has_way_back(self) -> bool:
+    def can_roll_back(self) -> bool:
         """Whether everything can still be put back."""
         return self in (Removal.NOT_SENT, Removal.FOUND)
 
-    def after_preflight(self, *, is_removed: bool, in_its_turn: bool) -> Removal:
+    def after_preflight(self, *, is_removed: bool, follows_earlier_removal: bool) -> Removal:
         """Return the state once a preflight has looked; somebody else may have removed or added a member."""
-        if self.has_way_back and not in_its_turn:
+        if self.can_roll_back and not follows_earlier_removal:
             return Removal.FOUND if is_removed else Removal.NOT_SENT
         if is_removed:
             return Removal.REMOVED

@@ -14,11 +14,11 @@ from workflows.engine.steps import Steps
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.errors import LATE
-    from replace_etcd.models.orders import RunQuestion
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Snapshot
+    from replace_etcd.models.steps import RunReference
     from replace_etcd.temporal.details import details
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
@@ -99,7 +99,7 @@ class Report:
         self.finish(Outcome.CANCELLED, f"stopped before the removal{self._questions.stopped_by}; {what}")
         if workflow.cancellation_reason() is None:
             info = workflow.info()
-            question = RunQuestion(workflow_id=info.workflow_id, run_id=info.run_id)
+            question = RunReference(workflow_id=info.workflow_id, run_id=info.run_id)
             await start(RunActivities.request_cancellation, question, "end as cancelled", final=LATE)
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
         raise asyncio.CancelledError
@@ -116,13 +116,13 @@ class Report:
         if outcome is Outcome.REPLACED:
             steps.enter(Phase.DONE)
         workflow.upsert_search_attributes([OUTCOME.value_set(outcome.value)])
-        pins = self.plan.pins if self.plan else None
+        target = self.plan.target if self.plan else None
         self.show()
         result = ReplacementResult(
             outcome=outcome,
             user_cluster=self.request.user_cluster,
-            replica=pins.replica if pins else self.request.failed_replica,
-            old_member_id=pins.member_id if pins else None,
+            replica=target.replica if target else self.request.failed_replica,
+            old_member_id=target.member_id if target else None,
             new_member_id=self.new_member_id,
             reason=reason,
             restored=steps.restored,

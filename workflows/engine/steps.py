@@ -19,11 +19,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.template_guard import GuardActivities as Guard
     from replace_etcd.errors import FINAL, LATE
-    from replace_etcd.models.orders import Done, Fence, Left, Order
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase, further
-    from replace_etcd.models.plan import Pins
+    from replace_etcd.models.plan import ReplacementTarget
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Step
+    from replace_etcd.models.steps import Fence, LeftInPlace, StepInput, StepResult
     from replace_etcd.step import options_of
 
 
@@ -33,7 +33,7 @@ class Steps:
     def __init__(
         self,
         changed: Callable[[bool], None],
-        noted: Callable[[Step, Phase, Done | None], None] = lambda *_: None,
+        noted: Callable[[Step, Phase, StepResult | None], None] = lambda *_: None,
     ) -> None:
         """`changed` is called whenever something is to be shown, with whether the phase is, too."""
         self.done: list[Step] = []
@@ -47,7 +47,7 @@ class Steps:
         """Names of the compensations that are due."""
         self.knows_all_that_was_begun = False
         """Whether `to_undo` covers what earlier runs have begun, too."""
-        self.pins: Pins  # bound before the first order
+        self.target: ReplacementTarget  # bound before the first order
         self._changed = changed
         self._noted = noted
         self._shown: Phase | None = None
@@ -66,9 +66,9 @@ class Steps:
         return self.stops > 0
 
     @property
-    def way_back(self) -> bool:
+    def can_roll_back(self) -> bool:
         """Whether everything can still be put back."""
-        return self.removal.has_way_back
+        return self.removal.can_roll_back
 
     @property
     def left(self) -> list[str]:
@@ -82,7 +82,7 @@ class Steps:
 
     def bind(
         self,
-        pins: Pins,
+        target: ReplacementTarget,
         limits: Limits,
         *,
         previous_run_ids: Sequence[str] = (),
@@ -93,7 +93,7 @@ class Steps:
         `furthest` is how far those have come.
         """
         self.furthest = further(self.furthest, furthest)
-        self.pins = pins
+        self.target = target
         self._limits = limits
         self._previous_run_ids = list(previous_run_ids)
 
@@ -103,14 +103,14 @@ class Steps:
         Once the member is removed, making its volume free again is part of the cleaning.
         """
         before = phase in BEFORE_THE_REMOVAL
-        self.phase = Phase.CLEANING if before and not self.way_back else phase
+        self.phase = Phase.CLEANING if before and not self.can_roll_back else phase
         self.furthest = further(self.furthest, self.phase)
         self._show(ended=False)
 
     def request_stop(self) -> None:
         """Stop as soon as the step under way ends, if there is still a way back."""
         self.stops += 1
-        if self._running is not None and self._running_is_interruptible and self.way_back:
+        if self._running is not None and self._running_is_interruptible and self.can_roll_back:
             self._running.cancel()
 
     async def run_read_only(self, activity: Activity[O, R], question: O, summary: str) -> R:
@@ -120,24 +120,26 @@ class Steps:
     async def run(self, activity: Activity[O, R], summary: str, /, **fields: Any) -> R:
         """Run a step; `Stopped` after it where a stop was asked for, `StepFailed` where it failed for good."""
         self.to_undo.update(options_of(activity).undo)
-        return await self._run_forward(activity, self._order(activity, fields), summary)
+        return await self._run_forward(activity, self._input(activity, fields), summary)
 
     async def run_point_of_no_return(self, activity: Activity[O, R], summary: str) -> R:
         """Run the removal: no stop interrupts it, and no compensation undoes it.
 
         One that failed counts as sent, unless it is certain that no command was.
         """
-        if self.stop_requested and (self.way_back or not workflow.patched("no-way-back-is-finished")):
+        if self.stop_requested and (self.can_roll_back or not workflow.patched("no-way-back-is-finished")):
             raise Stopped
         self.removal = Removal.SENT
         # The activity writes `removing` itself, right before the command; a retry must not write a later phase.
-        order = self._order(activity, {}, Phase.SNAPSHOTTING if self.pins.in_its_turn else None)
+        input = self._input(activity, {}, Phase.SNAPSHOTTING if self.target.follows_earlier_removal else None)
         self.enter(Phase.REMOVING)
         try:
-            result = await self._run(activity, order, summary, timeouts_of(activity), FINAL)
+            result = await self._run(activity, input, summary, timeouts_of(activity), FINAL)
         except StepFailed as error:
             if error.kind == "RemovalDidNotStart":
-                self.removal = Removal.LISTED_AGAIN if self.pins.in_its_turn else Removal.NOT_SENT
+                self.removal = (
+                    Removal.LISTED_AGAIN if self.target.follows_earlier_removal else Removal.NOT_SENT
+                )
             else:
                 await self.confirm_removal()
             raise
@@ -152,8 +154,8 @@ class Steps:
         settled = await self.run_compensation(
             Members.settle_removal, "was a removal sent?", phase=Phase.REMOVING
         )
-        # A worker of an earlier release, which does not know `in_its_turn`, says only that it was not sent.
-        if settled.only_an_earlier_one or (self.pins.in_its_turn and not settled.may_be_sent):
+        # A worker of an earlier release, which does not know `follows_earlier_removal`, says only that it was not sent.
+        if settled.only_an_earlier_one or (self.target.follows_earlier_removal and not settled.may_be_sent):
             self.removal = Removal.LISTED_AGAIN
         elif not settled.may_be_sent:
             self.removal = Removal.NOT_SENT
@@ -172,8 +174,8 @@ class Steps:
         **fields: Any,
     ) -> R:
         """Run a compensation; it is retried without limit, or for as long as `within`."""
-        order = self._order(activity, fields, phase)
-        return await self._run(activity, order, summary, replace(timeouts_of(activity), total=within), LATE)
+        input = self._input(activity, fields, phase)
+        return await self._run(activity, input, summary, replace(timeouts_of(activity), total=within), LATE)
 
     @asynccontextmanager
     async def survivors_guarded(self) -> AsyncIterator[None]:
@@ -183,7 +185,7 @@ class Steps:
         """
         guard = self._start(
             Guard.stand_guard,
-            self._order(Guard.stand_guard, {}),
+            self._input(Guard.stand_guard, {}),
             "nobody may restart a survivor",
             timeouts_of(Guard.stand_guard, self._limits),
             LATE,
@@ -202,17 +204,17 @@ class Steps:
         self._show(ended=True)
 
     def _raise_if_stopped(self) -> None:
-        if self.stop_requested and self.way_back:
+        if self.stop_requested and self.can_roll_back:
             raise Stopped
 
-    async def _run_forward(self, activity: Activity[O, R], order: O, summary: str) -> R:
+    async def _run_forward(self, activity: Activity[O, R], input: O, summary: str) -> R:
         self._raise_if_stopped()
         final = LATE if self.removal in (Removal.SENT, Removal.REMOVED) else FINAL
-        result = await self._run(activity, order, summary, timeouts_of(activity, self._limits), final)
+        result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
         self._raise_if_stopped()
         return result
 
-    def _order(self, activity: Activity[O, R], fields: dict[str, Any], phase: Phase | None = None) -> O:
+    def _input(self, activity: Activity[O, R], fields: dict[str, Any], phase: Phase | None = None) -> O:
         self._generation += 1
         info = workflow.info()
         fence = Fence(
@@ -221,17 +223,17 @@ class Steps:
             run_id=info.run_id,
             generation=self._generation,
             phase=phase or self.phase,
-            furthest=Phase.PREFLIGHT if self.way_back else self.furthest,
+            furthest=Phase.PREFLIGHT if self.can_roll_back else self.furthest,
             previous_run_ids=self._previous_run_ids,
-            every_way_back=self.knows_all_that_was_begun,
+            restores_all_changes=self.knows_all_that_was_begun,
             unsettled=[*self._unsettled],
         )
         self._unsettled.append(self._generation)
-        order: Any = options_of(activity).order(pins=self.pins, fence=fence, **fields)
-        return order  # type: ignore[no-any-return]
+        input: Any = options_of(activity).input(target=self.target, fence=fence, **fields)
+        return input  # type: ignore[no-any-return]
 
     async def _run(
-        self, activity: Activity[O, R], order: O, summary: str, timeouts: Timeouts, final: Sequence[str]
+        self, activity: Activity[O, R], input: O, summary: str, timeouts: Timeouts, final: Sequence[str]
     ) -> R:
         name = activity.__name__
         # A new worker that is asked a question before its first task has the time of the step before (sdk-core).
@@ -239,7 +241,7 @@ class Steps:
         self.current, self.current_since = name, max([workflow.now(), *ended])
         self._show(ended=False)
         self._running_is_interruptible = options_of(activity).interruptible
-        self._running = self._start(activity, order, summary, timeouts, final, removed=not self.way_back)
+        self._running = self._start(activity, input, summary, timeouts, final, removed=not self.can_roll_back)
         try:
             result: R = await self._running
         except ActivityError as error:
@@ -250,15 +252,15 @@ class Steps:
             raise
         finally:
             self._running, self.current = None, None
-        if isinstance(order, Order):
-            self._unsettled.remove(order.fence.generation)
+        if isinstance(input, StepInput):
+            self._unsettled.remove(input.fence.generation)
         self._keep(name, summary, result, gives_back=options_of(activity).gives_back)
         return result
 
     def _start(
         self,
         activity: Activity[O, R],
-        order: O,
+        input: O,
         summary: str,
         timeouts: Timeouts,
         final: Sequence[str],
@@ -267,9 +269,9 @@ class Steps:
     ) -> workflow.ActivityHandle[R]:
         let_it_end = ActivityCancellationType.WAIT_CANCELLATION_COMPLETED
         config = config_of(activity, summary, timeouts, final, removed=removed, cancellation=let_it_end)
-        return workflow.start_activity_method(activity, order, **config)
+        return workflow.start_activity_method(activity, input, **config)
 
-    def _keep(self, name: str, summary: str, result: Done, *, gives_back: bool) -> None:
+    def _keep(self, name: str, summary: str, result: StepResult, *, gives_back: bool) -> None:
         """Remember what a step that went through has done, and what it has left on purpose."""
         done = Step(
             name=name,
@@ -280,7 +282,7 @@ class Steps:
             note=result.note,
         )
         self._note(done, result)
-        if isinstance(result, Left):
+        if isinstance(result, LeftInPlace):
             kept = [] if gives_back else self._left.get(name, [])  # one volume after another
             self._left[name] = [*kept, *result.left]
         if gives_back and not self._left.get(name):
@@ -303,7 +305,7 @@ class Steps:
         self._show(ended=True)
         return Stopped() if isinstance(cause, CancelledError) else StepFailed(name, kind, why)
 
-    def _note(self, step: Step, result: Done | None) -> None:
+    def _note(self, step: Step, result: StepResult | None) -> None:
         self.done.append(step)
         self._noted(step, self.phase, result)
 

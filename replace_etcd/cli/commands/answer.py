@@ -13,7 +13,8 @@ from replace_etcd.cli import connection
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.models import Input
 from replace_etcd.models.request import Approval, Resolution, SignedReason
-from replace_etcd.temporal import answers, replacements
+from replace_etcd.temporal import answer_commands as answers
+from replace_etcd.temporal import replacements
 from replace_etcd.temporal.details import invalid_input
 
 ARGUMENTS: dict[str, type[Input]] = {

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from replace_etcd import logs
 from replace_etcd.api import tokens
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
+from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 

@@ -9,17 +9,17 @@ from rich.table import Table
 from rich.text import Text
 
 from replace_etcd.audit.timeline import lasted
-from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementView, Story
+from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
-from replace_etcd.models.notice import Asks
+from replace_etcd.models.notice import WaitReason
 
 SHORT_ID = 13
 """As much of a run's id as tells runs apart that were started at the same minute."""
 UNLIMITED = 10_000
 COLOURS = {"good": "green", "mild": "yellow", "open": "blue", "bad": "red"}
 WAITS: dict[str, str] = {
-    Asks.WAITING_FOR_APPROVAL: "waits for approval",
-    Asks.HELD: "held, waits for a decision",
+    WaitReason.WAITING_FOR_APPROVAL: "waits for approval",
+    WaitReason.HELD: "held, waits for a decision",
 }
 
 
@@ -89,7 +89,7 @@ def print_year(year: Year) -> None:
         console.print(f"{member.replica} of {member.where} was replaced {member.count} times", markup=False)
 
 
-def print_story(story: Story) -> None:
+def print_story(story: ReplacementDetails) -> None:
     """One replacement with its steps."""
     console = Console(highlight=False)
     view = story.replacement

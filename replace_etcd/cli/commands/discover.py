@@ -16,13 +16,13 @@ from replace_etcd.models.discovery import (
     Discovery,
     DiscoveryRequest,
     HostedEtcd,
-    WayBack,
+    JoinMethod,
 )
 
 WAYS = {
-    WayBack.ADDED: "has to be added",
-    WayBack.IMAGE: "adds itself",
-    WayBack.OPERATOR: "left to its operator",
+    JoinMethod.ADDED: "has to be added",
+    JoinMethod.IMAGE: "adds itself",
+    JoinMethod.OPERATOR: "left to its operator",
 }
 
 
@@ -62,4 +62,4 @@ def _print(found: Discovery) -> None:
 def _row(one: HostedEtcd) -> tuple[str, ...]:
     can = f"no: {one.why_not}" if one.why_not else "yes"
     known = one.recognised_as or "unknown"
-    return one.namespace, one.name, str(one.replicas), known, WAYS[one.way_back], can
+    return one.namespace, one.name, str(one.replicas), known, WAYS[one.join_method], can

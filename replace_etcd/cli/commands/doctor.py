@@ -13,7 +13,7 @@ from replace_etcd.cli import connection, plan_view
 from replace_etcd.cli.ask_worker import ask_worker
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.cli.json_output import print_json
-from replace_etcd.models.diagnosis import ID_PREFIX, WORKFLOW_TYPE, Diagnosis, DiagnosisRequest
+from replace_etcd.models.doctor import ID_PREFIX, WORKFLOW_TYPE, DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.temporal import replacements, search_attributes, service
 from replace_etcd.temporal.details import invalid_input
@@ -22,9 +22,9 @@ from replace_etcd.temporal.details import invalid_input
 async def diagnose(user_cluster: str | None, *, as_json: bool) -> int:
     """Print every check; the exit code says whether one of them refuses."""
     try:
-        request = DiagnosisRequest(user_cluster=user_cluster)
+        request = DoctorRequest(user_cluster=user_cluster)
     except ValidationError as error:
-        raise CliError(invalid_input(error, DiagnosisRequest)) from None
+        raise CliError(invalid_input(error, DoctorRequest)) from None
     task_queue = connection.task_queue()
     async with connection.connect() as client:
         worker = await check_worker(client, task_queue)
@@ -116,16 +116,16 @@ async def check_worker(client: Client, task_queue: str) -> Check:
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")
 
 
-async def _diagnose_worker(client: Client, request: DiagnosisRequest, task_queue: str) -> Diagnosis:
+async def _diagnose_worker(client: Client, request: DoctorRequest, task_queue: str) -> DoctorReport:
     about = f" and {request.user_cluster}" if request.user_cluster else ""
     summary = f"check the worker{about}"
     return await ask_worker(
-        client, task_queue, WORKFLOW_TYPE, request, Diagnosis, id_prefix=ID_PREFIX, summary=summary
+        client, task_queue, WORKFLOW_TYPE, request, DoctorReport, id_prefix=ID_PREFIX, summary=summary
     )
 
 
 def _as_json(
-    client: Client, task_queue: str, diagnosis: Diagnosis | None, checks: list[Check]
+    client: Client, task_queue: str, diagnosis: DoctorReport | None, checks: list[Check]
 ) -> dict[str, object]:
     return {
         "address": client.service_client.config.target_host,
@@ -136,7 +136,7 @@ def _as_json(
     }
 
 
-def _print(diagnosis: Diagnosis | None, checks: list[Check]) -> None:
+def _print(diagnosis: DoctorReport | None, checks: list[Check]) -> None:
     console = Console(highlight=False)
     plan_view.print_checks(console, checks)
     if diagnosis:

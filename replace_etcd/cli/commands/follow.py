@@ -14,7 +14,8 @@ from replace_etcd.cli.outage import outlast
 from replace_etcd.cli.plan_view import print_next_start
 from replace_etcd.cli.views import Narrator, ProgressView
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal import answers, replacements
+from replace_etcd.temporal import answer_commands as answers
+from replace_etcd.temporal import replacements
 
 POLL_SECONDS = 0.3
 

@@ -15,10 +15,10 @@ from temporalio.common import SearchAttributeKey
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.cli import connection, json_output, tables
 from replace_etcd.cli.exits import CliError, Exit
-from replace_etcd.gather import gather
+from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal import search_attributes as attributes
-from replace_etcd.temporal.answers import REPLACEMENT_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 
 INTERRUPTED = "interrupted"
 ASKED_AT_ONCE = 8

@@ -10,24 +10,24 @@ from temporalio.exceptions import WorkflowAlreadyStartedError
 
 from replace_etcd.cli import connection
 from replace_etcd.cli.exits import CliError, Exit, print_message
-from replace_etcd.models.restoring import (
+from replace_etcd.models.janitor import (
     ID_PREFIX,
     WORKFLOW_TYPE,
+    JanitorAction,
     Restored,
     RestoreRequest,
     RestoreResult,
-    Verdict,
 )
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.details import invalid_input
 
 Handle = WorkflowHandle[object, RestoreResult]
 REFUSALS = {
-    Verdict.RUNNING: "it is still running",
-    Verdict.SUCCEEDED: "a newer run is already continuing it",
-    Verdict.BY_HAND: "a person has already taken over its record",
-    Verdict.UNREADABLE: "its record cannot be read",
-    Verdict.LOST: "another run has just taken over its record",
+    JanitorAction.RUNNING: "it is still running",
+    JanitorAction.SUCCEEDED: "a newer run is already continuing it",
+    JanitorAction.BY_HAND: "a person has already taken over its record",
+    JanitorAction.UNREADABLE: "its record cannot be read",
+    JanitorAction.LOST: "another run has just taken over its record",
 }
 
 

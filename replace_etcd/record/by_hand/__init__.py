@@ -6,7 +6,7 @@ come the remaining steps, each of which can be repeated safely.
 """
 
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import one_line
 from replace_etcd.record.by_hand.completion import Completion
@@ -79,7 +79,7 @@ def _opening(record: Record, settings: Settings) -> str:
 def _state(record: Record) -> str:
     """Describe the state, and what must not be done now."""
     furthest = _furthest(record)
-    joins_by_itself = record.pins is not None and record.pins.joins_by_itself
+    joins_by_itself = record.target is not None and record.target.joins_by_itself
     sentences = [STATES.get(furthest, BEFORE)]
     if furthest in STATES and _has_stopped(record):
         removed = STOPPED_IMAGE if joins_by_itself else STOPPED_REMOVED
@@ -90,9 +90,9 @@ def _state(record: Record) -> str:
         "id": record.member_id,
         "replica": record.replica,
         "node": record.node,
-        "edits": _edits(record.pins),
+        "edits": _edits(record.target),
         "cleaning": "It needs a new volume next."
-        if record.pins is not None and record.pins.volume_to_leave
+        if record.target is not None and record.target.volume_to_leave
         else "Its data directory has to be emptied next.",
         "adding": "Its image adds the new member."
         if joins_by_itself
@@ -102,27 +102,27 @@ def _state(record: Record) -> str:
     return remark(" ".join([*state, f"Why it stopped: {one_line(record.reason)}" if record.reason else ""]))
 
 
-def _edits(pins: Pins | None) -> str:
+def _edits(target: ReplacementTarget | None) -> str:
     """Return what must not be undone."""
-    if pins is not None and pins.is_reconciled:
+    if target is not None and target.is_reconciled:
         return ""
-    flag = "" if pins is not None and pins.joins_by_itself else "set the flag back to new, "
+    flag = "" if target is not None and target.joins_by_itself else "set the flag back to new, "
     return f"{flag}change updateStrategy from OnDelete, "
 
 
 def _steps(record: Record, settings: Settings) -> list[Step]:
-    pins = record.pins
-    if pins is None or not pins.survivors:
-        return _without_pins(record, settings)
+    target = record.target
+    if target is None or not target.survivors:
+        return _without_target(record, settings)
     furthest = _furthest(record)
     if furthest not in PAST_THE_REMOVAL:
-        return _roll_back(Rollback(record, pins, settings))
-    steps = Completion(record, pins, settings)
+        return _roll_back(Rollback(record, target, settings))
+    steps = Completion(record, target, settings)
     if furthest in REJOINED:
         return [*steps.begin(), steps.free_node(), *_restore(steps)]
     return [
         *steps.begin(),
-        *([] if pins.is_reconciled else [steps.check_edit()]),
+        *([] if target.is_reconciled else [steps.check_edit()]),
         *_complete(steps, furthest, stopped=_has_stopped(record)),
         steps.join(),
         *_restore(steps),
@@ -135,8 +135,8 @@ def _roll_back(steps: Rollback) -> list[Step]:
         *steps.begin(),
         steps.check_member_is_listed(),
         *steps.budget(),
-        *([] if steps.pins.is_reconciled else [steps.restore_template()]),
-        *([] if steps.pins.joins_by_itself else [steps.restore_pod()]),
+        *([] if steps.target.is_reconciled else [steps.restore_template()]),
+        *([] if steps.target.joins_by_itself else [steps.restore_pod()]),
         steps.delete_utility_pod(),
         steps.free_node(),
         *steps.restore_service(),
@@ -150,7 +150,7 @@ def _complete(steps: Completion, furthest: Phase, *, stopped: bool) -> list[Step
     A replacement that has stopped has uncordoned the node, and the pod may have started on the directory: it is emptied
     again.
     """
-    if steps.pins.joins_by_itself:
+    if steps.target.joins_by_itself:
         return _leave_to_image(steps, furthest)
     found: list[Step] = []
     if furthest is Phase.REMOVING:
@@ -181,12 +181,12 @@ def _leave_to_image(steps: Completion, furthest: Phase) -> list[Step]:
 
 
 def _restore(steps: Completion) -> list[Step]:
-    strategy = [] if steps.pins.is_reconciled else [steps.restore_strategy()]
+    strategy = [] if steps.target.is_reconciled else [steps.restore_strategy()]
     restored = [*steps.restore_flag(), *steps.budget(), *strategy, *steps.restore_service()]
     return [*restored, *steps.delete_old_data(), *steps.end(replaced=True)]
 
 
-def _without_pins(record: Record, settings: Settings) -> list[Step]:
+def _without_target(record: Record, settings: Settings) -> list[Step]:
     """A record of an earlier release lacks the original state: take it over, look, and ask."""
     namespace = _namespace(record)
     kubectl = f"kubectl -n {quote(namespace)}"
@@ -202,7 +202,7 @@ def _without_pins(record: Record, settings: Settings) -> list[Step]:
 
 def _namespace(record: Record) -> str:
     """Return the user cluster; a record without pins has it only in the workflow's id, after the prefix."""
-    return record.pins.user_cluster if record.pins else record.workflow_id.partition(".")[2]
+    return record.target.user_cluster if record.target else record.workflow_id.partition(".")[2]
 
 
 def _furthest(record: Record) -> Phase:
@@ -211,10 +211,10 @@ def _furthest(record: Record) -> Phase:
 
 def _is_listed_again(record: Record) -> bool:
     """Whether the member is to be removed in its turn, and no other one was added for it yet."""
-    pins = record.pins
-    if pins is None or not pins.in_its_turn:
+    target = record.target
+    if target is None or not target.follows_earlier_removal:
         return False
-    earlier = (None, pins.member_id, *(survivor.member_id for survivor in pins.survivors))
+    earlier = (None, target.member_id, *(survivor.member_id for survivor in target.survivors))
     return record.furthest is Phase.REJOINING and record.new_member_id in earlier
 
 

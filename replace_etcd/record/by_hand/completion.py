@@ -4,14 +4,14 @@
 be restored.
 """
 
-from replace_etcd.kubernetes.cordon import HOLDER_PREFIX
-from replace_etcd.kubernetes.headless_service import ALL_PODS, widen_by_kubectl
-from replace_etcd.kubernetes.patches import replaced, tested
-from replace_etcd.kubernetes.stateful_set import ON_DELETE
-from replace_etcd.kubernetes.storage import KEPT_FOR, RETAIN
-from replace_etcd.kubernetes.trial_pod import trial_pod, trial_pod_name
-from replace_etcd.kubernetes.utility_pod import CONTAINER, data_directory, utility_pod
-from replace_etcd.kubernetes.wipe import (
+from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
+from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, widen_by_kubectl
+from replace_etcd.kubernetes.edits.patches import replaced, tested
+from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
+from replace_etcd.kubernetes.pods.trial_pod import trial_pod, trial_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, utility_pod
+from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
     NOT_FOUND,
     WIPE,
@@ -38,9 +38,9 @@ class Completion(Steps):
 
     def check_edit(self) -> Step:
         """`existing` and `OnDelete` are safe until the new member is a voter."""
-        flag = self.pins.flag
+        flag = self.target.flag
         commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)])]
-        if self.pins.joins_by_itself:
+        if self.target.joins_by_itself:
             return Step("Make sure that updateStrategy is OnDelete.", [*commands, "wait_until observed"])
         if self.has_flag:
             edit = self.patch_template([tested(flag.path, flag.original), replaced(flag.path, flag.existing)])
@@ -49,19 +49,19 @@ class Completion(Steps):
         delete = f"{self.kubectl} delete pod {self.replica} --ignore-not-found --grace-period=3"
         commands.append("wait_until observed")
         commands.append(f'[ "$(flag_in {self.replica})" = {as_printed(flag.existing)} ] || {delete}')
-        if service := self.pins.service_to_widen:  # the others would not find the new member
+        if service := self.target.service_to_widen:  # the others would not find the new member
             names_all = f"field service {quote(service)} '{{.spec.{ALL_PODS}}}'"
-            commands.append(f'[ "$({names_all})" = true ] ||\n  {widen_by_kubectl(self.pins)}')
+            commands.append(f'[ "$({names_all})" = true ] ||\n  {widen_by_kubectl(self.target)}')
         return Step(
-            f"Make sure that updateStrategy is OnDelete, and the flag existing, also in pod {self.pins.replica}.",
+            f"Make sure that updateStrategy is OnDelete, and the flag existing, also in pod {self.target.replica}.",
             commands,
         )
 
     def remove(self) -> Step:
         """Remove by the pinned id, never by name: that would remove the new member."""
-        member = quote(self.pins.member_id)
+        member = quote(self.target.member_id)
         return Step(
-            f"Remove the old member {self.pins.member_id}, by exactly this id.",
+            f"Remove the old member {self.target.member_id}, by exactly this id.",
             [f"until removed; do etcdctl_in {self.survivor} member remove {member} || true; sleep 1; done"],
             explanation="If the list of step 3 shows the id, the removal was not sent, or is not applied yet: this"
             " sends it again. If it does not, the member is removed, and this does nothing. Nothing can be rolled back"
@@ -71,7 +71,7 @@ class Completion(Steps):
     def disarm(self) -> list[Step]:
         """While an alarm of the removed member is there, etcd refuses writes."""
         try:
-            number = int(self.pins.member_id, 16)
+            number = int(self.target.member_id, 16)
         except ValueError:
             return []
         own = f"""alarms=$(etcdctl_in {self.survivor} alarm list) && [ -n "$alarms" ] &&"""
@@ -89,7 +89,7 @@ class Completion(Steps):
         return Step(
             "Give the new member ten minutes to start.",
             ["tries=0; until started || [ $tries -ge 600 ]; do tries=$((tries + 1)); sleep 1; done"],
-            explanation=f"Normally it takes seconds. If the log of {self.pins.replica} shows that it still receives a"
+            explanation=f"Normally it takes seconds. If the log of {self.target.replica} shows that it still receives a"
             " snapshot, repeat this step instead of going on.",
         )
 
@@ -107,16 +107,16 @@ class Completion(Steps):
 
         A volume that is lost with its node is left there instead.
         """
-        if self.pins.volume_to_leave:
+        if self.target.volume_to_leave:
             return [self.delete_utility_pod(), self._leave_volume()]
         return [self._free_volume(), self._wipe(), self.delete_utility_pod()]
 
     def _leave_volume(self) -> Step:
         """Retain the volume, then delete its claim and the pod, which the StatefulSet's controller creates again."""
-        pins = self.pins
-        volume, claim = quote(pins.volume_to_leave), quote(pins.claim)
+        target = self.target
+        volume, claim = quote(target.volume_to_leave), quote(target.claim)
         retain = as_json({"spec": {"persistentVolumeReclaimPolicy": RETAIN}})
-        kept_for = quote(f"{KEPT_FOR}={pins.user_cluster}/{pins.claim}")
+        kept_for = quote(f"{KEPT_FOR}={target.user_cluster}/{target.claim}")
         # One chain: a shell that somebody types into goes on after an error, and would delete the data.
         chain = [
             f"kubectl annotate pv {volume} {kept_for} --overwrite",
@@ -125,23 +125,23 @@ class Completion(Steps):
             f"{self.kubectl} delete pvc {claim} --wait=false",
             f"{self.kubectl} delete pod {self.replica} --ignore-not-found --force --grace-period=0",
         ]
-        is_new = f"""[ "$(field pvc {claim} '{{.metadata.uid}}')" != {quote(pins.claim_uid)} ]"""
-        why = f"{pins.volume_to_leave} was not left: its claim may still be there"
+        is_new = f"""[ "$(field pvc {claim} '{{.metadata.uid}}')" != {quote(target.claim_uid)} ]"""
+        why = f"{target.volume_to_leave} was not left: its claim may still be there"
         return Step(
-            f"Keep PersistentVolume {pins.volume_to_leave}, and let {pins.replica} start elsewhere on a new one.",
+            f"Keep PersistentVolume {target.volume_to_leave}, and let {target.replica} start elsewhere on a new one.",
             [f"{is_new} || {{\n  " + " &&\n  ".join(chain) + f"\n}} ||\n  stop {quote(why)}"],
-            explanation=f"{UNLESS_LISTED} Only {pins.node} can use that volume, and somebody has confirmed that this"
+            explanation=f"{UNLESS_LISTED} Only {target.node} can use that volume, and somebody has confirmed that this"
             " machine is off.",
             only_if="absent",
         )
 
     def _free_volume(self) -> Step:
-        pins = self.pins
-        node, holder = quote(pins.node), quote(f"{HOLDER_PREFIX}{pins.user_cluster}=cordoned")
-        manifest = utility_pod(pins, self.settings, self.record.first_run_id, self.record.generation)
+        target = self.target
+        node, holder = quote(target.node), quote(f"{HOLDER_PREFIX}{target.user_cluster}=cordoned")
+        manifest = utility_pod(target, self.settings, self.record.first_run_id, self.record.generation)
         delete = f"{self.kubectl} delete pod --ignore-not-found"
         return Step(
-            f"Cordon {pins.node}, mount the old member's volume in a utility Pod, and delete {pins.replica}.",
+            f"Cordon {target.node}, mount the old member's volume in a utility Pod, and delete {target.replica}.",
             [
                 f"kubectl cordon {node}",
                 f"kubectl annotate node {node} {holder} --overwrite",
@@ -150,18 +150,18 @@ class Completion(Steps):
                 f"{delete} {self.replica} --grace-period=3",
                 f"{self.kubectl} wait --for=condition=Ready pod/{self.utility} --timeout=180s",
             ],
-            explanation=f"{UNLESS_LISTED} {pins.replica} is re-created at once, and stays Pending.",
+            explanation=f"{UNLESS_LISTED} {target.replica} is re-created at once, and stays Pending.",
             only_if="absent",
         )
 
     def _wipe(self) -> Step:
         """Run the activity's script. The inode is read before the member list, so that it cannot be a new member's."""
-        pins = self.pins
+        target = self.target
         words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', WIPE: '"$wipe"'}
 
         def in_pod(mode: Mode, inode: str) -> str:
             run = self.record.first_run_id
-            command = wipe_command(pins, mode, uid="UID", run=run, token="TOKEN", inode=inode)  # noqa: S106
+            command = wipe_command(target, mode, uid="UID", run=run, token="TOKEN", inode=inode)  # noqa: S106
             line = " ".join(words.get(word) or quote(word) for word in command)
             return f"{self.kubectl} exec {self.utility} -c {CONTAINER} -- {line}"
 
@@ -172,10 +172,10 @@ class Completion(Steps):
             f"""node=$(field pod {self.replica} '{{.spec.nodeName}}') && [ -z "$node" ]""",
             in_pod(Mode.WIPE, "INODE"),
         ]
-        why = f"the data directory on {pins.claim} was not emptied: see above, or {pins.replica} may be using it"
-        kept = f" The old data is moved to {old_data_on_volume(pins)}." if pins.keeps_old_data else ""
+        why = f"the data directory on {target.claim} was not emptied: see above, or {target.replica} may be using it"
+        kept = f" The old data is moved to {old_data_on_volume(target)}." if target.keeps_old_data else ""
         return Step(
-            f"Empty the data directory, {data_directory(pins)} in the utility Pod.",
+            f"Empty the data directory, {data_directory(target)} in the utility Pod.",
             [f"wipe={quote(WIPE)}", " &&\n  ".join(chain) + f" ||\n  stop {quote(why)}"],
             explanation=f"{UNLESS_LISTED} The script refuses if an etcd runs on the directory.{kept}",
             only_if="absent",
@@ -183,31 +183,33 @@ class Completion(Steps):
 
     def delete_old_data(self) -> list[Step]:
         """The kept data is deleted through a second Pod on the volume; a failure stops nothing."""
-        pins = self.pins
-        if not pins.keeps_old_data or pins.volume_to_leave:
+        target = self.target
+        if not target.keeps_old_data or target.volume_to_leave:
             return []
-        stays = f"echo {quote(f'The old data stays in {old_data_on_volume(pins)}, and is no longer needed.')}"
-        if pins.claim_is_exclusive:
+        stays = (
+            f"echo {quote(f'The old data stays in {old_data_on_volume(target)}, and is no longer needed.')}"
+        )
+        if target.claim_is_exclusive:
             return [Step("No second Pod can mount the volume to delete the old data.", [stays])]
         pod = quote(trial_pod_name(self.settings))
         delete_pod = f"{self.kubectl} delete pod {pod} --ignore-not-found"
-        script = command_line(["/bin/sh", "-c", DELETE_OLD_DATA, "sh", old_data_directory(pins)])
+        script = command_line(["/bin/sh", "-c", DELETE_OLD_DATA, "sh", old_data_directory(target)])
         commands = [
             delete_pod,
-            f"{{ {fed(f'{self.kubectl} create', trial_pod(pins, self.settings))}\n}} &&",
+            f"{{ {fed(f'{self.kubectl} create', trial_pod(target, self.settings))}\n}} &&",
             f"  {self.kubectl} wait --for=condition=Ready pod/{pod} --timeout=180s &&",
             f"  {self.kubectl} exec {pod} -- {script} ||\n  [ $? = {NOT_FOUND} ] || {stays}",
             delete_pod,
         ]
-        return [Step(f"Delete the old data, {old_data_on_volume(pins)}.", commands, only_if="healthy")]
+        return [Step(f"Delete the old data, {old_data_on_volume(target)}.", commands, only_if="healthy")]
 
     def add(self) -> Step:
         """The runbook omits this step."""
-        pins = self.pins
-        kind = ["--learner"] if pins.join_as_learner else []
-        member = command_line([pins.member_name, f"--peer-urls={','.join(pins.peer_urls)}", *kind])
+        target = self.target
+        kind = ["--learner"] if target.join_as_learner else []
+        member = command_line([target.member_name, f"--peer-urls={','.join(target.peer_urls)}", *kind])
         return Step(
-            f"Add {pins.member_name} as a new member.",
+            f"Add {target.member_name} as a new member.",
             [f"until listed; do etcdctl_in {self.survivor} member add {member} || true; sleep 1; done"],
             explanation="For some seconds after the removal etcd answers `unhealthy cluster`; the command is repeated.",
         )
@@ -221,12 +223,12 @@ class Completion(Steps):
                 "A learner is promoted as soon as it is in sync; until then etcd refuses, and the command is repeated."
             ),
         )
-        if self.pins.joins_by_itself:
-            explanation = f"The image of {self.pins.replica} adds it: do not add it by hand."
-        if self.pins.join_as_learner:
+        if self.target.joins_by_itself:
+            explanation = f"The image of {self.target.replica} adds it: do not add it by hand."
+        if self.target.join_as_learner:
             wait = f"until voter; do {promote}; sleep 1; done"
         return Step(
-            f"Wait until the new member is one of {self.pins.voters} started voters.",
+            f"Wait until the new member is one of {self.target.voters} started voters.",
             [wait],
             explanation=f"{explanation} To watch it in another terminal:",
             aside=f"{self.kubectl} logs -f {self.replica}",
@@ -234,7 +236,7 @@ class Completion(Steps):
 
     def restore_flag(self) -> list[Step]:
         """The flag can be restored now, and no pod restarts for it: the strategy is still `OnDelete`."""
-        flag = self.pins.flag
+        flag = self.target.flag
         if not self.has_flag:
             return []
         changes = [
@@ -244,7 +246,7 @@ class Completion(Steps):
         ]
         return [
             Step(
-                f"As soon as {self.pins.voters} voters are healthy, restore the flag; updateStrategy stays OnDelete.",
+                f"As soon as {self.target.voters} voters are healthy, restore the flag; updateStrategy stays OnDelete.",
                 [
                     "wait_until healthy",
                     f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {self.patch_template(changes)}',
@@ -255,16 +257,16 @@ class Completion(Steps):
         ]
 
     def _restart_pods(self) -> Step:
-        existing = as_printed(self.pins.flag.existing)
+        existing = as_printed(self.target.flag.existing)
         restart = (
             f'restart() (\n[ "$(flag_in "$1")" = {existing} ] || exit 0\nwait_until healthy\n'
             f'etcdctl_in "$1" move-leader "$2" || true\n{self.kubectl} delete pod "$1"\n'
             'wait_until has_old_flag "$1"\nwait_until healthy\n)'
         )
-        first, *others = self.pins.survivors
+        first, *others = self.target.survivors
         next_leader = {first.pod: others[0].member_id if others else first.member_id}
         calls = [
-            command_line(["restart", pod, next_leader.get(pod, first.member_id)]) for pod in pods(self.pins)
+            command_line(["restart", pod, next_leader.get(pod, first.member_id)]) for pod in pods(self.target)
         ]
         return Step(
             "Restart each pod that still has the flag existing, one at a time; normally only the replaced one has it.",
@@ -275,8 +277,8 @@ class Completion(Steps):
     def restore_strategy(self) -> Step:
         """The strategy is restored last, when nothing is left to be rolled out."""
         why = "a pod differs from the template, and a rollout would restart it: OnDelete stays; ask for help"
-        strategy = self.patch_template([replaced("/spec/updateStrategy", self.pins.update_strategy)])
+        strategy = self.patch_template([replaced("/spec/updateStrategy", self.target.update_strategy)])
         return Step(
-            f"Restore the update strategy: {self.pins.update_strategy}.",
+            f"Restore the update strategy: {self.target.update_strategy}.",
             ["wait_until observed", f"pods_match_template &&\n  {strategy} ||\n  stop {quote(why)}"],
         )

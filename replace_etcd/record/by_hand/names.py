@@ -5,12 +5,12 @@ survivor has answered.
 """
 
 from replace_etcd.etcd.etcdctl import etcdctl
-from replace_etcd.kubernetes.client_pod import CONTAINER, access_in_client_pod, client_pod_name
-from replace_etcd.kubernetes.etcdctl_access import POD, documented_access
-from replace_etcd.kubernetes.flag_in_config_map import is_in_config_map
-from replace_etcd.kubernetes.pod_template import in_pod
-from replace_etcd.kubernetes.stateful_set import stateful_set_name
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
+from replace_etcd.kubernetes.shapes.etcdctl_access import POD, documented_access
+from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
+from replace_etcd.kubernetes.shapes.pod_template import in_pod
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
 from replace_etcd.record.by_hand.shell import (
     Step,
@@ -40,88 +40,88 @@ def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
     ]
 
 
-def names(record: Record, pins: Pins, settings: Settings) -> Step:
+def names(record: Record, target: ReplacementTarget, settings: Settings) -> Step:
     """Return the first step, which defines the functions."""
     return Step(
         "Define short names for the commands. This changes nothing. Paste them into every terminal that you use.",
         [
-            *basics(record, pins.user_cluster, settings),
-            *_of_etcd(pins, settings),
-            *_of_the_member(pins),
-            *_of_the_template(pins),
+            *basics(record, target.user_cluster, settings),
+            *_of_etcd(target, settings),
+            *_of_the_member(target),
+            *_of_the_template(target),
         ],
         explanation="kubectl must point at the admin cluster.",
     )
 
 
-def pods(pins: Pins) -> list[str]:
+def pods(target: ReplacementTarget) -> list[str]:
     """Return every etcd pod, the replaced one first."""
-    return [pins.replica, *(survivor.pod for survivor in pins.survivors)]
+    return [target.replica, *(survivor.pod for survivor in target.survivors)]
 
 
-def _of_etcd(pins: Pins, settings: Settings) -> list[str]:
-    first = quote(pins.survivors[0].pod)
-    survivors = command_line([survivor.pod for survivor in pins.survivors])
-    access, pod, container = pins.etcdctl or documented_access(settings), '"$pod"', pins.container
-    if pins.client_secret:
-        access = access_in_client_pod(pins, settings)
+def _of_etcd(target: ReplacementTarget, settings: Settings) -> list[str]:
+    first = quote(target.survivors[0].pod)
+    survivors = command_line([survivor.pod for survivor in target.survivors])
+    access, pod, container = target.etcdctl or documented_access(settings), '"$pod"', target.container
+    if target.client_secret:
+        access = access_in_client_pod(target, settings)
         pod, container = quote(client_pod_name(settings)), CONTAINER
     command = command_line(etcdctl([], access, endpoint=access.endpoint, seconds=SECONDS))
     command = command.replace(POD, """'"$pod"'""")  # inside of the quotes that its braces need
-    execute = f'kubectl -n {quote(pins.user_cluster)} exec {pod} -c {quote(container)} -- {command} "$@"'
+    execute = f'kubectl -n {quote(target.user_cluster)} exec {pod} -c {quote(container)} -- {command} "$@"'
     return [
         f"etcdctl_in() ( pod=$1; shift; {execute} )",
         f'members() ( for pod in {survivors}; do etcdctl_in "$pod" member list || exit 1; done )',
         f"voters() {{ etcdctl_in {first} member list | grep -c ', started, .*, false$'; }}",
-        f'healthy() ( for pod in {command_line(pods(pins))}; do etcdctl_in "$pod" endpoint health || exit 1; done;'
-        f' [ "$(voters)" = {pins.voters} ] )',
+        f'healthy() ( for pod in {command_line(pods(target))}; do etcdctl_in "$pod" endpoint health || exit 1; done;'
+        f' [ "$(voters)" = {target.voters} ] )',
     ]
 
 
-def _of_the_member(pins: Pins) -> list[str]:
+def _of_the_member(target: ReplacementTarget) -> list[str]:
     """The new member is recognised by its name and its addresses, the old one by the pinned id."""
-    patterns = command_line([word for url in pins.peer_urls for word in ("-e", url)])
+    patterns = command_line([word for url in target.peer_urls for word in ("-e", url)])
     listed = 'seen=$(members) && [ -n "$seen" ] &&'
     return [
-        f"of_member() {{ grep -F -e {quote(f', {pins.member_name}, ')} {patterns}; }}",
-        f'removed() {{ {listed} ! echo "$seen" | grep {quote(f"^{pins.member_id},")}; }}',
+        f"of_member() {{ grep -F -e {quote(f', {target.member_name}, ')} {patterns}; }}",
+        f'removed() {{ {listed} ! echo "$seen" | grep {quote(f"^{target.member_id},")}; }}',
         f'absent() {{ {listed} ! echo "$seen" | of_member; }}',
         "listed() { members | of_member; }",
         "started() { members | of_member | grep ', started, '; }",
         f'unstarted() {{ {listed} echo "$seen" | of_member &&'
         " ! echo \"$seen\" | of_member | grep ', started, '; }",
         "voter() { members | of_member | grep ', started, .*, false$'; }",
-        f"new_id() {{ etcdctl_in {quote(pins.survivors[0].pod)} member list | of_member | cut -d, -f1; }}",
+        f"new_id() {{ etcdctl_in {quote(target.survivors[0].pod)} member list | of_member | cut -d, -f1; }}",
     ]
 
 
-def _of_the_template(pins: Pins) -> list[str]:
-    stateful_set = quote(stateful_set_name(pins))
-    all_pods = command_line(pods(pins))
+def _of_the_template(target: ReplacementTarget) -> list[str]:
+    stateful_set = quote(stateful_set_name(target))
+    all_pods = command_line(pods(target))
     revisions = r"""'{range .items[*]}{.metadata.labels.controller-revision-hash}{"\n"}{end}'"""
-    listing = f"kubectl -n {quote(pins.user_cluster)} get pods {all_pods} -o jsonpath={revisions}"
+    listing = f"kubectl -n {quote(target.user_cluster)} get pods {all_pods} -o jsonpath={revisions}"
     generations = "'{.metadata.generation} {.status.observedGeneration}'"
     return [
-        f"flag() {{ field statefulset {stateful_set} {jsonpath(pins.flag.path)}; }}",
-        _flag_in(pins),
-        f'has_old_flag() {{ [ "$(flag_in "$1")" = {as_printed(pins.flag.original)} ]; }}',
+        f"flag() {{ field statefulset {stateful_set} {jsonpath(target.flag.path)}; }}",
+        _flag_in(target),
+        f'has_old_flag() {{ [ "$(flag_in "$1")" = {as_printed(target.flag.original)} ]; }}',
         f"observed() ( set -- $(field statefulset {stateful_set} {generations}); [ $# = 2 ] && [ $1 = $2 ] )",
         f"revision() {{ field statefulset {stateful_set} '{{.status.updateRevision}}'; }}",
         f'pods_match_template() {{ [ "$({listing} | sort -u)" = "$(revision)" ]; }}',
     ]
 
 
-def _flag_in(pins: Pins) -> str:
+def _flag_in(target: ReplacementTarget) -> str:
     """The text of the flag in a pod; of a ConfigMap the name, wherever an injected container has moved it to."""
-    if not is_in_config_map(pins.flag):
-        return f'flag_in() {{ field pod "$1" {jsonpath(in_pod(pins.flag), pins.container)}; }}'
-    container = f'.spec.containers[?(@.name=="{pins.container}")]'
+    if not is_in_config_map(target.flag):
+        return f'flag_in() {{ field pod "$1" {jsonpath(in_pod(target.flag), target.container)}; }}'
+    container = f'.spec.containers[?(@.name=="{target.container}")]'
     sources = (
         f"{{{container}.envFrom[*].configMapRef.name}}",
         f"{{{container}.env[*].valueFrom.configMapKeyRef.name}}",
         "{.spec.volumes[*].configMap.name}",
     )
-    either = command_line([pins.flag.existing, pins.flag.original])
+    either = command_line([target.flag.existing, target.flag.original])
     return (
         f'flag_in() ( names=$(field pod "$1" {quote(" ".join(sources))}) || exit 1; for name in {either}; do'
         ' case " $names " in *" $name "*) echo "$name"; exit;; esac; done )'

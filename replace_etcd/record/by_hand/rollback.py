@@ -1,7 +1,7 @@
 """Before the removal: roll back by hand, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
 
-from replace_etcd.kubernetes.patches import replaced, tested
-from replace_etcd.kubernetes.stateful_set import ON_DELETE, is_below
+from replace_etcd.kubernetes.edits.patches import replaced, tested
+from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, is_below
 from replace_etcd.record.by_hand.names import as_printed
 from replace_etcd.record.by_hand.shell import Step, command_line, quote
 from replace_etcd.record.by_hand.steps import Steps
@@ -12,33 +12,33 @@ class Rollback(Steps):
 
     def check_member_is_listed(self) -> Step:
         """Rolling back is possible only while the member is not removed."""
-        why = f"member {self.pins.member_id} is removed, so nothing can be rolled back: ask the vendor's support"
+        why = f"member {self.target.member_id} is removed, so nothing can be rolled back: ask the vendor's support"
         return Step("Make sure that the member is not removed.", [f"! removed || stop {quote(why)}"])
 
     def restore_template(self) -> Step:
         """Restore the flag, and then the strategy, unless a rollout would restart a survivor."""
-        flag, pins = self.pins.flag, self.pins
-        survivors = command_line([survivor.pod for survivor in pins.survivors])
+        flag, target = self.target.flag, self.target
+        survivors = command_line([survivor.pod for survivor in target.survivors])
         why = "a survivor was restarted with the flag existing, and a rollout would restart it again: ask for help"
         guard = (
             f'for pod in {survivors}; do [ "$(flag_in "$pod")" != {as_printed(flag.existing)} ]'
             f" || stop {quote(why)}; done"
         )
-        if pins.joins_by_itself or not self.has_flag:
+        if target.joins_by_itself or not self.has_flag:
             return Step("Restore the update strategy.", self._restore_strategy())
         back = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
         patch = self.patch_template([*back, replaced("/spec/updateStrategy", ON_DELETE)])
         return Step(
             "Restore the flag, and then the update strategy.",
             [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}', *self._restore_strategy()],
-            explanation=f"Afterwards the flag is {flag.original}, and the update strategy {pins.update_strategy}.",
+            explanation=f"Afterwards the flag is {flag.original}, and the update strategy {target.update_strategy}.",
         )
 
     def _restore_strategy(self) -> list[str]:
         """In a rollout that stands at the failed pod, a survivor has an older revision than the template."""
-        strategy = self.pins.update_strategy
+        strategy = self.target.update_strategy
         patch = self.patch_template([replaced("/spec/updateStrategy", strategy)])
-        exposed = [each.pod for each in self.pins.survivors if not is_below(each.pod, strategy)]
+        exposed = [each.pod for each in self.target.survivors if not is_below(each.pod, strategy)]
         revision = "'{.metadata.labels.controller-revision-hash}'"
         checks = [f'[ "$(field pod {quote(pod)} {revision})" = "$(revision)" ]' for pod in exposed]
         if strategy == ON_DELETE or not checks:
@@ -49,10 +49,10 @@ class Rollback(Steps):
 
     def restore_pod(self) -> Step:
         """An empty member that starts with `existing` while it is listed rejoins without the votes that it gave."""
-        existing = as_printed(self.pins.flag.existing)
+        existing = as_printed(self.target.flag.existing)
         delete = f"{self.kubectl} delete pod {self.replica} --ignore-not-found --grace-period=3"
         return Step(
-            f"If {self.pins.replica} was re-created with the flag existing, delete it, so that it gets the old flag.",
+            f"If {self.target.replica} was re-created with the flag existing, delete it, so that it gets the old flag.",
             [
                 f'[ "$(flag_in {self.replica})" != {existing} ] || {delete}',
                 f"wait_until has_old_flag {self.replica}",

@@ -7,16 +7,16 @@ done already, and decide by what is there: member lists, flags, names (docs/cont
 import json
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.client_pod import client_pod, client_pod_name
-from replace_etcd.kubernetes.cordon import EXCLUSIVE, HOLDER_PREFIX
-from replace_etcd.kubernetes.disruption_budget import TEMPORARY
-from replace_etcd.kubernetes.flag_copy import copy_of
-from replace_etcd.kubernetes.flag_in_config_map import needs_copy
-from replace_etcd.kubernetes.headless_service import OURS, restore_by_kubectl
-from replace_etcd.kubernetes.patches import tested
-from replace_etcd.kubernetes.stateful_set import stateful_set_name
-from replace_etcd.kubernetes.utility_pod import utility_pod_name
-from replace_etcd.models.plan import Pins
+from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, HOLDER_PREFIX
+from replace_etcd.kubernetes.edits.disruption_budget import TEMPORARY
+from replace_etcd.kubernetes.edits.flag_copy import copy_of
+from replace_etcd.kubernetes.edits.headless_service import OURS, restore_by_kubectl
+from replace_etcd.kubernetes.edits.patches import tested
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.record.by_hand.names import names, pods
 from replace_etcd.record.by_hand.shell import (
@@ -51,42 +51,42 @@ def take_over(record: Record, namespace: str, settings: Settings) -> Step:
 class Steps:
     """The steps for one replacement."""
 
-    def __init__(self, record: Record, pins: Pins, settings: Settings) -> None:
+    def __init__(self, record: Record, target: ReplacementTarget, settings: Settings) -> None:
         self.record = record
-        self.pins = pins
+        self.target = target
         self.settings = settings
-        self.kubectl = f"kubectl -n {quote(pins.user_cluster)}"
-        self.survivor = quote(pins.survivors[0].pod)
-        self.replica = quote(pins.replica)
-        self.utility = quote(utility_pod_name(pins, settings))
-        self.has_flag = pins.flag.original != pins.flag.existing
+        self.kubectl = f"kubectl -n {quote(target.user_cluster)}"
+        self.survivor = quote(target.survivors[0].pod)
+        self.replica = quote(target.replica)
+        self.utility = quote(utility_pod_name(target, settings))
+        self.has_flag = target.flag.original != target.flag.existing
 
     def begin(self) -> list[Step]:
         """Define the names, take over the record, list the members."""
-        pins = self.pins
+        target = self.target
         members = Step(
             "List the members, as every survivor sees them.",
             ["members"],
-            explanation=f"The old member is {pins.member_id} ({pins.member_name}). If a survivor does not answer, stop:"
+            explanation=f"The old member is {target.member_id} ({target.member_name}). If a survivor does not answer, stop:"
             " the quorum is at risk, and this procedure does not apply.",
         )
         return [
-            names(self.record, pins, self.settings),
-            take_over(self.record, pins.user_cluster, self.settings),
+            names(self.record, target, self.settings),
+            take_over(self.record, target.user_cluster, self.settings),
             *self.client_pod(),
             members,
         ]
 
     def client_pod(self) -> list[Step]:
         """Create the Pod that runs `etcdctl` here, if only that one may administer etcd; the record owns it."""
-        if not self.pins.client_secret:
+        if not self.target.client_secret:
             return []
         name, record = quote(client_pod_name(self.settings)), self.settings.record
         uid = f"$(field configmap {quote(record)} '{{.metadata.uid}}')"
-        manifest = client_pod(self.pins, self.settings, {"metadata": {"name": record, "uid": RECORD_UID}})
+        manifest = client_pod(self.target, self.settings, {"metadata": {"name": record, "uid": RECORD_UID}})
         return [
             Step(
-                f"Create the Pod that administers etcd as its root (Secret {self.pins.client_secret}).",
+                f"Create the Pod that administers etcd as its root (Secret {self.target.client_secret}).",
                 [
                     f"{self.kubectl} delete pod {name} --ignore-not-found --force --grace-period=0",
                     fed(f'sed "s/{RECORD_UID}/{uid}/"', manifest, into=f"{self.kubectl} create -f -"),
@@ -105,27 +105,27 @@ class Steps:
 
     def free_node(self) -> Step:
         """Remove the annotations of this replacement; the last holder of the cordon uncordons the node."""
-        pins = self.pins
-        node, ours = quote(pins.node), f"{HOLDER_PREFIX}{pins.user_cluster}"
+        target = self.target
+        node, ours = quote(target.node), f"{HOLDER_PREFIX}{target.user_cluster}"
         held = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
         others = f"{held} | grep -qvxF {quote(ours)}"
         exclusive = f"""[ "$(field node {node} '{{.metadata.annotations.{EXCLUSIVE}}}')" !="""
         return Step(
-            f"Uncordon {pins.node}, unless another replacement has it cordoned, too.",
+            f"Uncordon {target.node}, unless another replacement has it cordoned, too.",
             [
                 f"if {held} | grep -qxF {quote(ours)}; then",
                 f"  {others} || kubectl uncordon {node}",
                 f"  kubectl annotate node {node} {quote(f'{ours}-')}",
                 "fi",
-                f"{exclusive} {quote(pins.user_cluster)} ] || kubectl annotate node {node} {EXCLUSIVE}-",
+                f"{exclusive} {quote(target.user_cluster)} ] || kubectl annotate node {node} {EXCLUSIVE}-",
             ],
             explanation="A cordon that somebody else made stays.",
         )
 
     def budget(self) -> list[Step]:
         """Create the budget if it is gone, replace the temporary one; this is always safe."""
-        backup, name = self.record.backup, self.pins.pdb
-        if backup is None or self.pins.is_reconciled:
+        backup, name = self.record.backup, self.target.pdb
+        if backup is None or self.target.is_reconciled:
             return []
         if backup.manifest is None:
             temporary = f"field pdb {quote(name)} '{{.metadata.annotations}}' | grep -q {TEMPORARY}"
@@ -142,19 +142,19 @@ class Steps:
 
     def restore_service(self) -> list[Step]:
         """The headless Service, if it names all pods only for the replacement."""
-        name = self.pins.service_to_widen
+        name = self.target.service_to_widen
         if not name:
             return []
         is_changed = f"field service {quote(name)} '{{.metadata.annotations}}' | grep -q {OURS}"
         title = f"Let Service {name} name only Ready pods again."
-        return [Step(title, [f"if {is_changed}; then {restore_by_kubectl(self.pins)}; fi"])]
+        return [Step(title, [f"if {is_changed}; then {restore_by_kubectl(self.target)}; fi"])]
 
     def make_copy(self) -> list[str]:
         """Create the copy of the ConfigMap that has the flag, with `existing`, if somebody has deleted it."""
-        pins, flag = self.pins, self.pins.flag
-        if not needs_copy(pins):
+        target, flag = self.target, self.target.flag
+        if not needs_copy(target):
             return []
-        manifest = json.dumps({**copy_of({}, pins), "data": None}).removesuffix("null}")
+        manifest = json.dumps({**copy_of({}, target), "data": None}).removesuffix("null}")
         key = flag.config_map_key.replace(".", r"\.")  # it has no other character that sed would interpret
         edits = [
             f's/"{key}":"new"/"{key}":"existing"/',
@@ -169,27 +169,27 @@ class Steps:
 
     def delete_copy(self) -> list[Step]:
         """Delete that copy, which no pod starts with any more."""
-        if not needs_copy(self.pins):
+        if not needs_copy(self.target):
             return []
-        copy, original = self.pins.flag.existing, self.pins.flag.original
+        copy, original = self.target.flag.existing, self.target.flag.original
         delete = f"{self.kubectl} delete configmap {quote(copy)} --ignore-not-found"
         return [Step(f"Delete ConfigMap {copy}: no pod uses this copy of {original} any more.", [delete])]
 
     def end(self, *, replaced: bool) -> list[Step]:
         """Check the result, then delete the record."""
-        pins = self.pins
+        target = self.target
         commands = ["members", f"etcdctl_in {self.survivor} alarm list"]
         commands += [
             f"{self.kubectl} get pdb,statefulset,pods -o wide",
-            f"kubectl get node {quote(pins.node)} --ignore-not-found",
+            f"kubectl get node {quote(target.node)} --ignore-not-found",
         ]
-        explanation = f"{pins.replica} still fails; everything else is as it was before."
+        explanation = f"{target.replica} still fails; everything else is as it was before."
         if replaced:
             answers = "endpoint status; etcdctl_in $pod endpoint hashkv"
-            commands.append(f"for pod in {command_line(pods(pins))}; do etcdctl_in $pod {answers}; done")
+            commands.append(f"for pod in {command_line(pods(target))}; do etcdctl_in $pod {answers}; done")
             commands += ["wait_until healthy", "removed"]
             explanation = (
-                f"There must be {pins.voters} started voters, none with the id {pins.member_id}, one leader, no alarm,"
+                f"There must be {target.voters} started voters, none with the id {target.member_id}, one leader, no alarm,"
                 " and equal hashes if the revisions are equal."
             )
         delete = f"{self.kubectl} delete configmap {quote(self.settings.record)} --ignore-not-found"
@@ -204,6 +204,6 @@ class Steps:
 
     def patch_template(self, operations: list[Object]) -> str:
         """Return a command that patches the StatefulSet, if it is still the one of the plan."""
-        guarded = [tested("/metadata/uid", self.pins.stateful_set_uid), *operations]
-        name = quote(stateful_set_name(self.pins))
+        guarded = [tested("/metadata/uid", self.target.stateful_set_uid), *operations]
+        name = quote(stateful_set_name(self.target))
         return f"{self.kubectl} patch statefulset {name} --type=json -p {as_json(guarded)}"

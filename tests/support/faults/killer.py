@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from lab.processes import Component, die_with_parent
-from replace_etcd.process import leave_with
+from replace_etcd.runtime.process import run_and_exit
 
 POLL = 0.01
 STACKS = signal.SIGUSR1
@@ -35,7 +35,7 @@ def again_and_again(run: Callable[[], int]) -> None:
         if not child:
             die_with_parent()
             faulthandler.register(STACKS)
-            leave_with(run)
+            run_and_exit(run)
         if not os.waitpid(child, 0)[1]:
             return
 

@@ -9,7 +9,7 @@ from temporalio.client import Client, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 
 from lab.judge import Sighting
-from replace_etcd.models.restoring import RestoreResult
+from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
 from tests.support.faults.judge import Look
 from tests.support.faults.proxy import Proxy

@@ -16,7 +16,7 @@ from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
 from replace_etcd.diagnosis.process import TROUBLES
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.errors import CommandFailed, NotStarted
-from replace_etcd.etcd.answers import Answer
+from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import Alarm, HashKv, MemberStatus
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.plan import Member
@@ -27,8 +27,8 @@ STATEFUL_SET = {"metadata": {"name": "etcd", "namespace": "tenant"}, "spec": {"r
 LISTED = [
     Member(id=f"a{n}", name=name, peer_urls=[f"https://{name}.etcd:2380"]) for n, name in enumerate(NAMES)
 ]
-NO_ANSWER = Answer(error=CommandFailed("etcdctl", 1, "context deadline exceeded"))
-REFUSED_EXEC = Answer(error=NotStarted("403 Forbidden: admission webhook denied the request"))
+NO_ANSWER = CommandOutcome(error=CommandFailed("etcdctl", 1, "context deadline exceeded"))
+REFUSED_EXEC = CommandOutcome(error=NotStarted("403 Forbidden: admission webhook denied the request"))
 BACK_OFF = {"waiting": {"reason": "CrashLoopBackOff"}}
 
 
@@ -56,7 +56,7 @@ def pod(state, ended=None, *, metadata=None, node="node", restarts=1, **status):
 def answering(ordinal, **fields):
     usual = {"member_id": f"a{ordinal}", "cluster_id": "c", "version": "3.6.0", "leader_id": "a0"}
     status = MemberStatus(**(usual | {"raft_index": 9, "raft_applied_index": 9, "revision": 5} | fields))
-    return MemberEvidence(NAMES[ordinal], "etcd", pod(running()), Answer(value=status))
+    return MemberEvidence(NAMES[ordinal], "etcd", pod(running()), CommandOutcome(value=status))
 
 
 def silent(found, ordinal=1, **fields):

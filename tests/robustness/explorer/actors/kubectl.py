@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lab.fixture.names import DISRUPTION_BUDGET, STATEFUL_SET
 from lab.kube_client import ApiError, Json
-from replace_etcd.kubernetes.pod_template import read_pointer
+from replace_etcd.kubernetes.shapes.pod_template import read_pointer
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from tests.robustness.explorer.actors import Actor
 from tests.robustness.explorer.story import DELETED_AFTERWARDS, DELETED_BEFORE_THE_BACKUP
@@ -74,15 +74,15 @@ async def uncordon(system: System, fault: Fault) -> str:
 async def revert_edit(system: System, fault: Fault) -> str:
     """Flag and strategy, in one patch as they were, by somebody who keeps them in a repository."""
     record = await system.record()
-    if record is None or record.pins is None or record.furthest in PAST_THE_REMOVAL:
+    if record is None or record.target is None or record.furthest in PAST_THE_REMOVAL:
         return "too late"
     found = await system.kube.get("statefulsets", STATEFUL_SET, system.place.namespace)
-    flag = record.pins.flag
+    flag = record.target.flag
     if read_pointer(found, flag.path) != flag.existing:
         return "nothing to revert"
     change: list[Json] = [
         {"op": "replace", "path": flag.path, "value": flag.original},
-        {"op": "replace", "path": "/spec/updateStrategy", "value": record.pins.update_strategy},
+        {"op": "replace", "path": "/spec/updateStrategy", "value": record.target.update_strategy},
     ]
     await system.kube.patch("statefulsets", STATEFUL_SET, change, system.place.namespace)
     return "reverted"

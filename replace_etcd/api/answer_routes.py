@@ -1,0 +1,115 @@
+"""Answers of people to a running replacement: approve, decline, resolve, abort, confirm that a node is down.
+
+The token says who answers. Temporal keeps no trace of a rejected answer, so the audit records it.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import structlog
+from pydantic import Field
+
+from replace_etcd.api import lookup
+from replace_etcd.api.authentication import Caller
+from replace_etcd.api.lookup import Found
+from replace_etcd.api.problems import Problem, unavailable
+from replace_etcd.api.services import Services, temporal_errors
+from replace_etcd.audit.store import AuditUnavailable
+from replace_etcd.models import Input, Message
+from replace_etcd.models.request import Approval, Choice, FreeText, Resolution, SignedReason, Who
+from replace_etcd.temporal import replacements, search_attributes
+
+IGNORED = "ignored: it is always the name of the token"
+
+
+class ApprovalBody(Input):
+    """The body of approve and decline."""
+
+    comment: FreeText = ""
+    approver: Who | None = Field(default=None, description=IGNORED)
+
+
+class Reason(Input):
+    """The body of abort and confirm-node-down."""
+
+    reason: FreeText = ""
+    by: Who | None = Field(default=None, description=IGNORED)
+
+
+class Decision(Reason):
+    """The body of resolve."""
+
+    choice: Choice
+
+
+class Answered(Message):
+    """An answer that the replacement has accepted."""
+
+    replacement: str
+    answer: str = Field(examples=["approve"])
+    by: str
+
+
+async def decide(
+    services: Services, name: str, caller: Caller, *, update: str, verdict: ApprovalBody
+) -> Answered:
+    """Approve or decline; whoever requested a replacement cannot approve it."""
+    found = await lookup.find(services, name)
+    argument = Approval(approver=caller.name, comment=verdict.comment)
+    if update == "approve" and _requested_by(found) == caller.name:
+        why = f"{caller.name} requested this replacement, so somebody else has to approve it"
+        await _record_rejected(services, found, update, argument, why)
+        raise Problem(403, "four-eyes", why)
+    return await _send(services, found, caller, update, argument)
+
+
+async def answer(services: Services, name: str, caller: Caller, update: str, body: Reason) -> Answered:
+    """Abort, resolve, or confirm that the node is down."""
+    found = await lookup.find(services, name)
+    argument: Input = SignedReason(by=caller.name, reason=body.reason)
+    if isinstance(body, Decision):
+        argument = Resolution(choice=body.choice, by=caller.name, reason=body.reason)
+    return await _send(services, found, caller, update, argument)
+
+
+def _requested_by(found: Found) -> str | None:
+    """From the run itself, or from the audit if the run has not begun."""
+    described = found.described
+    by = described.typed_search_attributes.get(search_attributes.REQUESTED_BY) if described else None
+    return by or (found.story.replacement.requested_by if found.story else None)
+
+
+async def _send(services: Services, found: Found, caller: Caller, update: str, argument: Input) -> Answered:
+    run = replacements.handle(services.client, found.workflow_id, found.run_id)
+    timeout = timedelta(seconds=services.settings.answer_seconds)
+    try:
+        async with temporal_errors():
+            await replacements.answer(run, update, argument, within=timeout)
+    except replacements.NotTaken as error:
+        await _record_rejected(services, found, update, argument, str(error))
+        raise Problem(409, "not-taken", str(error), replacement=found.run_id) from None
+    except TimeoutError as error:
+        raise unavailable(f"{error}, but one may still accept it; check before you repeat it") from None
+    return Answered(replacement=found.run_id, answer=update, by=caller.name)
+
+
+async def _record_rejected(services: Services, found: Found, update: str, argument: Input, why: str) -> None:
+    said = argument.model_dump(mode="json")
+    by = str(said.get("by") or said.get("approver"))
+    try:
+        await services.audit.ask(
+            lambda store: store.record_rejected_update(
+                workflow_id=found.workflow_id,
+                run_id=found.run_id,
+                update=update,
+                by=by,
+                why=why,
+                said=said,
+                admin_cluster=lookup.admin_cluster_of(services, found),
+            )
+        )
+    except AuditUnavailable as error:
+        structlog.get_logger().warning(
+            "a rejected answer is not in the audit", update=update, by=by, reason=str(error)
+        )

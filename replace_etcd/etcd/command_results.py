@@ -1,0 +1,108 @@
+"""What became of a command in a pod: ok, failed, not reachable or unknown, in the words of the tool that said it.
+
+A member that was asked and did not answer may have failed. A refused exec, a certificate or a wrong option says nothing
+about a member, and a person has to do something else about it. So no verdict takes the one for the other.
+"""
+
+import json
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Generic, TypeVar
+
+from replace_etcd.errors import ClusterError, CommandFailed, NotStarted, ReplacementError
+
+T = TypeVar("T")
+LONGEST = 500
+_DESCRIPTION = re.compile(r".*\bdesc = ", re.DOTALL)
+_NOT_REACHED = re.compile(
+    r"deadline exceeded|timed out|i/o timeout|connection refused|connection reset|no route to host"
+    r"|network is unreachable|broken pipe|\bEOF\b|code = Unavailable|no leader",
+)
+_NOT_ASKED = re.compile(r"x509|tls:|handshake|certificate|no such host|server misbehaving")
+_NO_CONTAINER = re.compile(r"container not found|container is not running|is not created or running")
+
+
+class OutcomeKind(StrEnum):
+    """What a command's end says about the member that it was to ask."""
+
+    OK = "ok"
+    FAILED = "failed"
+    """The tool itself, or the API server, refused: the member was not asked."""
+    NOT_REACHABLE = "not reachable"
+    """The member was asked, and did not answer."""
+    UNKNOWN = "unknown"
+    """Nobody saw how the command ended."""
+
+
+@dataclass(frozen=True)
+class CommandOutcome(Generic[T]):
+    """The outcome of one command: its value, or the error with the tool's own words."""
+
+    value: T | None = None
+    error: ReplacementError | None = None
+
+    @property
+    def kind(self) -> OutcomeKind:
+        """What it says about the member."""
+        return OutcomeKind.OK if self.error is None else kind_of(self.error)
+
+    @property
+    def words(self) -> str:
+        """The error in the tool's own words, on one line; empty if the command succeeded."""
+        return " ".join(str(self.error or "").split())
+
+
+def kind_of(error: ReplacementError) -> OutcomeKind:
+    """Return what an error says about the member that was to be asked."""
+    text = str(error)
+    if _NO_CONTAINER.search(text):
+        return OutcomeKind.NOT_REACHABLE
+    if isinstance(error, CommandFailed):
+        asked = _NOT_REACHED.search(text) and not _NOT_ASKED.search(text)
+        return OutcomeKind.NOT_REACHABLE if asked else OutcomeKind.FAILED
+    refused = isinstance(error, NotStarted) or (isinstance(error, ClusterError) and 400 <= error.status < 500)
+    return OutcomeKind.FAILED if refused else OutcomeKind.UNKNOWN
+
+
+async def answer_of(ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> CommandOutcome[T]:
+    """Ask, and return the answer or the error; with more `tries`, ask again if only the connection was lost."""
+    while True:
+        tries -= 1
+        try:
+            return CommandOutcome(value=await ask())
+        except ReplacementError as error:
+            if not tries or isinstance(error, NotStarted | CommandFailed) or _NO_CONTAINER.search(str(error)):
+                return CommandOutcome(error=error)
+
+
+def words_of(output: str) -> str:
+    """Return what a tool printed as its error, without the frame of its log.
+
+    `etcdctl` prints the cause as a line of JSON, sometimes with a stack trace, and below it only that the time is over.
+    """
+    plain, causes = [], []
+    for line in output.strip().splitlines():
+        logged = _log_entry(line)
+        if logged is None:
+            plain.append(line.strip())
+        elif (cause := _cause(logged)) and cause not in causes:
+            causes.append(cause)
+    said, cause = "\n".join(plain)[-LONGEST:], "; ".join(causes)[-LONGEST:]
+    return f"{said}: {cause}" if said and cause not in said else said or cause
+
+
+def _log_entry(line: str) -> dict[str, object] | None:
+    try:
+        entry = json.loads(line)
+    except ValueError:
+        return None
+    return entry if isinstance(entry, dict) and "msg" in entry else None
+
+
+def _cause(entry: dict[str, object]) -> str:
+    if error := entry.get("error"):
+        return _DESCRIPTION.sub("", str(error)).strip('"')
+    variable = entry.get("environment-variable")
+    return f"{entry['msg']}: {variable}" if variable else str(entry["msg"])

@@ -1,0 +1,319 @@
+"""`AdminCluster` over HTTP: each method is one request, a watch, or a command in a pod."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from dataclasses import replace
+from datetime import datetime
+from urllib.parse import urlencode
+
+from kubernetes.aio.client import Configuration
+from kubernetes.aio.config import ConfigException
+
+from replace_etcd.cluster import (
+    FIELD_MANAGER,
+    POD,
+    CommandResult,
+    Condition,
+    Eviction,
+    Kind,
+    Object,
+    Patch,
+    Sink,
+)
+from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
+from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
+from replace_etcd.kubernetes.client.api_server import ApiServer
+from replace_etcd.kubernetes.client.connection import Connection
+from replace_etcd.kubernetes.client.credentials import Credentials
+from replace_etcd.kubernetes.client.responses import (
+    command_result,
+    is_undecided,
+    refusal_text,
+    refused_by_budget,
+)
+from replace_etcd.kubernetes.client.websocket import ConnectionBroken, WebSockets
+from replace_etcd.runtime.token_bucket import TokenBucket
+
+__all__ = ["ConfigException", "Configuration", "KubernetesCluster", "connect"]
+
+MANAGER = {"fieldManager": FIELD_MANAGER}
+PAGE_SIZE = 500
+LOG_BYTES = 8 * 2**20
+"""The server cuts off the end of a log that is longer, where the cause of a crash stands."""
+ANONYMOUS = '"system:anonymous"'
+# The channels of an exec. Only a Status on the last one says that the command has ended
+# (https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go).
+STDOUT, STDERR, STATUS = 1, 2, 3
+
+
+class KubernetesCluster:
+    """The admin cluster behind one API server."""
+
+    def __init__(self, target: Configuration | Connection, limit: TokenBucket | None = None) -> None:
+        """Without a `Connection`, the API server is contacted without credentials."""
+        self._connection = target if isinstance(target, Connection) else Connection(target, Credentials())
+        limit = limit or TokenBucket(0, 1)
+        self._server = ApiServer(self._connection, limit)
+        self._websockets = WebSockets(self._connection, limit)
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._connection.close()
+
+    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
+        try:
+            found: Object = await self._server.request("GET", kind.path(namespace, name))
+        except ClusterError as error:
+            if error.status == 404:
+                return None
+            raise
+        return found
+
+    async def find(
+        self,
+        kind: Kind,
+        namespace: str | None = None,
+        *,
+        fields: str | None = None,
+        labels: str | None = None,
+    ) -> list[Object]:
+        query = {"fieldSelector": fields, "labelSelector": labels}
+        answer = await self._server.request(
+            "GET", kind.path(namespace), {k: v for k, v in query.items() if v}
+        )
+        items: list[Object] = answer["items"]
+        return items
+
+    async def pages(
+        self, kind: Kind, namespace: str | None = None, *, labels: str | None = None
+    ) -> AsyncIterator[list[Object]]:
+        query = {"limit": str(PAGE_SIZE)} | ({"labelSelector": labels} if labels else {})
+        while True:
+            answer = await self._server.request("GET", kind.path(namespace), query)
+            yield answer["items"]
+            if not (following := answer["metadata"].get("continue")):
+                return
+            query["continue"] = following
+
+    async def create(
+        self, kind: Kind, manifest: Object, namespace: str | None = None, *, dry_run: bool = False
+    ) -> Object:
+        query = {**MANAGER, "dryRun": "All"} if dry_run else MANAGER
+        created: Object = await self._server.request("POST", kind.path(namespace), query, manifest)
+        return created
+
+    async def replace(self, kind: Kind, manifest: Object) -> Object:
+        metadata = manifest["metadata"]
+        path = kind.path(metadata.get("namespace"), metadata["name"])
+        replaced: Object = await self._server.request("PUT", path, MANAGER, manifest)
+        return replaced
+
+    async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
+        patched: Object = await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations)
+        return patched
+
+    async def delete(
+        self,
+        kind: Kind,
+        name: str,
+        namespace: str | None,
+        *,
+        uid: str,
+        version: str | None = None,
+        grace: int | None = None,
+    ) -> None:
+        preconditions = {"uid": uid} | ({"resourceVersion": version} if version else {})
+        options = _delete_options(preconditions, grace)
+        try:
+            await self._server.request("DELETE", kind.path(namespace, name), body=options)
+        except ClusterError as error:
+            if error.status != 404:
+                raise
+
+    async def evict(
+        self, namespace: str, pod: str, *, uid: str, grace: int | None = None, dry_run: bool = False
+    ) -> Eviction:
+        options = _delete_options({"uid": uid}, grace)
+        if dry_run:
+            options["dryRun"] = ["All"]
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": pod, "namespace": namespace},
+            "deleteOptions": options,
+        }
+        query = {"dryRun": "All"} if dry_run else {}
+        try:
+            await self._server.request("POST", POD.path(namespace, pod, "eviction"), query, eviction)
+        except ClusterError as error:
+            if error.status == 404:
+                return Eviction(admitted=True, gone=True, status=404)
+            if refused_by_budget(error):
+                return Eviction(
+                    admitted=False,
+                    status=error.status,
+                    reason=refusal_text(error),
+                    undecided=is_undecided(error),
+                )
+            raise
+        return Eviction(admitted=True)
+
+    async def wait_for(
+        self,
+        kind: Kind,
+        name: str,
+        namespace: str | None,
+        condition: Condition,
+        *,
+        seconds: float,
+        after: Object | None = None,
+        exists: bool = False,
+    ) -> Object | None:
+        if after is not None and condition(after):
+            return after
+        since = after["metadata"]["resourceVersion"] if after else "" if exists else None
+        try:
+            async with asyncio.timeout(seconds):
+                while True:
+                    async for found in self._server.watch(kind, name, namespace, since):
+                        if condition(found):
+                            return found
+                    since = None
+        except TimeoutError:
+            raise NotYet(
+                f"{kind.kind} {name}: the expected change did not come within {seconds:.0f} s"
+            ) from None
+
+    async def execute(
+        self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
+    ) -> CommandResult:
+        output = bytearray()
+
+        async def keep(chunk: bytes) -> None:
+            output.extend(chunk)
+
+        ended = await self.stream(namespace, pod, container, command, keep, seconds=seconds, silence=seconds)
+        return replace(ended, stdout=output.decode(errors="replace"))
+
+    async def stream(
+        self,
+        namespace: str,
+        pod: str,
+        container: str,
+        command: list[str],
+        sink: Sink,
+        *,
+        seconds: float,
+        silence: float,
+    ) -> CommandResult:
+        query = [("container", container), ("stdout", "1"), ("stderr", "1")]
+        query += [("command", part) for part in command]
+        path = POD.path(namespace, pod, "exec") + "?" + urlencode(query)
+        received: dict[int, bytearray] = {STDERR: bytearray(), STATUS: bytearray()}
+        try:
+            async with aclosing(self._websockets.frames(path, seconds, silence)) as frames:
+                async for channel, data in frames:
+                    if channel == STDOUT:
+                        await sink(data)
+                    elif channel in received:
+                        received[channel] += data
+        except ConnectionBroken as error:
+            if not received[STATUS]:
+                raise ConnectionLost(
+                    f"{command[0]} in pod {pod}: the connection broke before the command ended ({error})"
+                ) from error
+        return command_result(command[0], received[STDERR], received[STATUS])
+
+    async def read_log(
+        self,
+        namespace: str,
+        pod: str,
+        container: str,
+        *,
+        lines: int,
+        previous: bool = False,
+        since_seconds: int | None = None,
+    ) -> str:
+        query = {"container": container, "tailLines": str(lines), "limitBytes": str(LOG_BYTES)}
+        query |= {"previous": "true"} if previous else {}
+        query |= {"sinceSeconds": str(since_seconds)} if since_seconds else {}
+        log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query)
+        return log.decode(errors="replace")
+
+    async def permitted(
+        self,
+        verb: str,
+        group: str,
+        resource: str,
+        namespace: str | None,
+        *,
+        subresource: str = "",
+        name: str = "",
+    ) -> bool:
+        attributes = {"verb": verb, "group": group, "resource": resource, "subresource": subresource}
+        if name:
+            attributes["name"] = name
+        if namespace is not None:
+            attributes["namespace"] = namespace
+        review = {
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SelfSubjectAccessReview",
+            "spec": {"resourceAttributes": attributes},
+        }
+        answer = await self._server.request(
+            "POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", body=review
+        )
+        return bool(answer["status"]["allowed"])
+
+    async def rules(self, namespace: str) -> list[Object]:
+        review = {
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SelfSubjectRulesReview",
+            "spec": {"namespace": namespace},
+        }
+        try:
+            answer = await self._server.request(
+                "POST", "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", body=review
+            )
+        except Forbidden:  # only a right that everybody has by default
+            return []
+        status = answer["status"]
+        return [] if status.get("incomplete") else status.get("resourceRules") or []
+
+    async def version(self) -> str:
+        return str((await self._server.request("GET", "/version"))["gitVersion"])
+
+    async def version_for_identity(self) -> str:
+        """Return the version if the API server knows who asks, else raise `Unauthenticated`.
+
+        By default it tells its version to anybody, but a review of rights only to those who are authenticated.
+        """
+        try:
+            await self.permitted("get", "", "pods", None)
+        except Forbidden as error:  # an administrator may have taken this right from known identities as well
+            if ANONYMOUS in error.message:
+                raise Unauthenticated(401, "Unauthorized", self._connection.identity_problem) from error
+        return await self.version()
+
+    def now(self) -> datetime | None:
+        return self._server.now()
+
+
+def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:
+    options: Object = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": preconditions}
+    if grace is not None:
+        options["gracePeriodSeconds"] = grace
+    return options
+
+
+async def connect(
+    kubeconfig: str | None, context: str | None, limit: TokenBucket | None = None
+) -> KubernetesCluster:
+    """Connect with a kubeconfig and context, or without one with the pod's service account.
+
+    `ConfigException` says in one sentence what is wrong with them.
+    """
+    connection = from_kubeconfig(kubeconfig, context) if kubeconfig else from_pod()
+    await connection.prepare()
+    return KubernetesCluster(connection, limit)

@@ -1,0 +1,147 @@
+"""Requests to the API server: rate-limited, repeated while the server is busy, with its refusals as exceptions.
+
+`Connection` adds who the worker is. Bodies stay plain JSON.
+"""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
+from email.utils import parsedate_to_datetime
+from typing import Any
+from urllib.parse import urlencode
+
+import aiohttp
+
+from replace_etcd.cluster import Kind, Object, Patch
+from replace_etcd.errors import ClusterError, Unreachable
+from replace_etcd.kubernetes.client.connection import Connection
+from replace_etcd.kubernetes.client.responses import cluster_error, retry_after
+from replace_etcd.runtime.token_bucket import TokenBucket
+
+REQUEST_SECONDS = 15.0
+ANSWER_SECONDS = 2.0
+"""A refused request is repeated only with so much time left: a time-out would hide why it was refused."""
+WATCH_SECONDS = 60
+RATE_LIMIT = "client-side rate limit (REPLACE_ETCD_API_QPS, REPLACE_ETCD_API_BURST) leaves no time for it"
+
+
+class ApiServer:
+    """Sends requests to one API server."""
+
+    def __init__(self, connection: Connection, limit: TokenBucket) -> None:
+        self._connection = connection
+        self._limit = limit
+        self._ahead: timedelta | None = None
+        """How far the server's clock is ahead of this one."""
+
+    def now(self) -> datetime | None:
+        """Return the server's time, by the `Date` of its last answer; None if that has none."""
+        return None if self._ahead is None else datetime.now(UTC) + self._ahead
+
+    async def request(
+        self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
+    ) -> Any:
+        """Return the answer as JSON."""
+        return json.loads(await self.request_bytes(method, path, query, body))
+
+    async def request_bytes(
+        self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
+    ) -> bytes:
+        """Return the answer; while the server says that it is busy, repeat the request within its time limit."""
+        clock = asyncio.get_running_loop().time
+        end = clock() + REQUEST_SECONDS
+        while True:
+            await self._wait_for_turn(f"{method} {path}", end - clock())
+            # The time that a renewal of the credentials takes counts, too.
+            async with _unreachable(f"{method} {path}"), asyncio.timeout_at(end):
+                response = await self._send(method, path, query, body, aiohttp.ClientTimeout(total=None))
+                text = await response.read()
+            self._ahead = _ahead_by(response.headers.get("Date", ""))
+            pause = retry_after(response.status, response.headers, text)
+            if pause is None or pause + ANSWER_SECONDS >= end - clock():
+                break
+            await asyncio.sleep(pause)
+        if response.status >= 400:
+            raise self._error(response.status, text)
+        return text
+
+    async def watch(
+        self, kind: Kind, name: str, namespace: str | None, since: str | None = None
+    ) -> AsyncIterator[Object | None]:
+        """Yield the object now and after each change (None: it is gone), until the server closes the watch.
+
+        `since` a resourceVersion, only the changes; with an empty one, nothing for an object that does not exist
+        (https://kubernetes.io/docs/reference/using-api/api-concepts/#semantics-for-watch).
+        """
+        fields = f"metadata.name={name}"
+        if since is None:
+            answer = await self.request("GET", kind.path(namespace), {"fieldSelector": fields})
+            since = answer["metadata"]["resourceVersion"]
+            yield next(iter(answer["items"]), None)
+        query = {
+            "watch": "1",
+            "fieldSelector": fields,
+            "resourceVersion": since,
+            "timeoutSeconds": str(WATCH_SECONDS),
+        }
+        request = f"WATCH {kind.path(namespace, name)}"
+        await self._wait_for_turn(request, REQUEST_SECONDS)
+        async with _unreachable(request):
+            limit = aiohttp.ClientTimeout(
+                total=None, sock_connect=REQUEST_SECONDS, sock_read=WATCH_SECONDS + REQUEST_SECONDS
+            )
+            async with await self._send("GET", kind.path(namespace), query, None, limit) as response:
+                async for changed in self._events(response):
+                    yield changed
+
+    async def _events(self, response: aiohttp.ClientResponse) -> AsyncIterator[Object | None]:
+        """Yield each change; a version that is too old ends the watch, and the caller lists again."""
+        if response.status == 410:
+            return
+        if response.status >= 400:
+            raise self._error(response.status, await response.read())
+        async for line in response.content:
+            event = json.loads(line)
+            if event["type"] == "ERROR":  # 410 Gone and the like
+                return
+            yield None if event["type"] == "DELETED" else event["object"]
+
+    async def _wait_for_turn(self, request: str, within: float) -> None:
+        """Wait for the rate limit; the wait counts as part of the request's time, so that nothing is sent too late."""
+        if await self._limit.take(within) is None:
+            raise ClusterError(0, "RateLimit", f"{request} was not sent: the {RATE_LIMIT}")
+
+    def _error(self, status: int, text: bytes) -> ClusterError:
+        return cluster_error(status, text, self._connection.identity_problem if status == 401 else "")
+
+    async def _send(
+        self,
+        method: str,
+        path: str,
+        query: dict[str, str] | None,
+        body: Object | Patch | None,
+        timeout: aiohttp.ClientTimeout,
+    ) -> aiohttp.ClientResponse:
+        content = "application/json-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Accept": "application/json", "Content-Type": content}
+        target = f"{path}?{urlencode(query)}" if query else path
+        text = None if body is None else json.dumps(body)
+        return await self._connection.request(method, target, headers, text, timeout)
+
+
+def _ahead_by(date: str) -> timedelta | None:
+    try:
+        return parsedate_to_datetime(date) - datetime.now(UTC)
+    except (TypeError, ValueError):
+        return None
+
+
+@asynccontextmanager
+async def _unreachable(request: str) -> AsyncIterator[None]:
+    """Turn errors of the connection into `Unreachable`."""
+    try:
+        yield
+    except (aiohttp.ClientError, TimeoutError, OSError) as error:
+        raise Unreachable(f"{request}: no answer ({type(error).__name__}: {error})") from error

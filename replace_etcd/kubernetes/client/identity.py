@@ -1,0 +1,135 @@
+"""Who the worker is towards the API server: the user of a kubeconfig, or the service account of its pod.
+
+Each renewal reads the kubeconfig again, since tools that log in write new credentials into it.
+"""
+
+import json
+import shlex
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from kubernetes.aio.config import ConfigException
+
+from replace_etcd.kubernetes.client.credentials import Credential, Headers, Source, basic, bearer
+from replace_etcd.kubernetes.client.exec_plugin import PluginFailed, credential_from_plugin, run_plugin
+from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
+from replace_etcd.kubernetes.client.oidc import OidcTokens
+
+
+def user_of(paths: str, name: str, cluster: Entry) -> Source:
+    """Return the source of a user's credentials; a context need not name a user, nor one that exists."""
+    oidc = OidcTokens()
+    known = False
+
+    async def source() -> Credential:
+        nonlocal known
+        user = read_kubeconfig(paths).users.get(name)
+        credential = await _identify(user, cluster, oidc) if user else Credential()
+        found = bool(credential.headers or credential.certificate)
+        if (
+            known and not found
+        ):  # somebody may be writing the file, and an anonymous request could get a final 403
+            raise ConfigException(f"user {name} has no credentials in {paths} any more")
+        known = found
+        return credential
+
+    return source
+
+
+def service_account(token: Path) -> Source:
+    """Return the source of the token that the kubelet writes into the pod, and renews there."""
+
+    async def source() -> Credential:
+        return Credential(bearer(_token_in(token)), source="by a restart of the pod, if the account exists")
+
+    return source
+
+
+async def _identify(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
+    """Return all that identifies a user: a client certificate counts beside a token."""
+    try:
+        credential = await _credential(user, cluster, oidc)
+        headers = credential.headers + _impersonation(user.values)
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        said = f"{type(error).__name__}: {error}"
+        raise ConfigException(
+            f"user {user.name} in {user.file} is not written as kubectl expects it ({said})"
+        ) from error
+    return replace(credential, headers=headers, certificate=_certificate(user) or credential.certificate)
+
+
+async def _credential(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
+    """What stands in the file comes first, as for kubectl."""
+    provider = (user.values.get("auth-provider") or {}).get("name")
+    if headers := _written(user):
+        return Credential(headers, source=f"in {user.path('tokenFile') or user.file}")
+    if provider == "oidc":
+        return await oidc.credential(user)
+    if provider == "gcp":
+        return await _from_gcloud(user)
+    if provider:
+        raise ConfigException(
+            f"{user.file}: auth-provider {provider} is not supported, nor by kubectl since 1.26: use its exec plugin"
+        )
+    if user.values.get("exec"):
+        return await credential_from_plugin(user, cluster)
+    return Credential(source=f"in {user.file}")
+
+
+def _written(user: Entry) -> Headers:
+    file, token = user.path("tokenFile"), user.text("token").strip()
+    if file and (file.exists() or not token):
+        return bearer(_token_in(file))
+    if token:
+        return bearer(token)
+    if name := user.text("username"):
+        return basic(name, user.text("password"))
+    return ()
+
+
+def _token_in(file: Path) -> str:
+    try:
+        token = file.read_text().strip()
+    except (OSError, UnicodeDecodeError) as error:
+        raise ConfigException(f"the token file {file} cannot be read: {error}") from error
+    if not token:
+        raise ConfigException(f"the token file {file} is empty")
+    return token
+
+
+def _certificate(user: Entry) -> str:
+    certificate = user.pem("client-certificate")
+    return f"{certificate}\n{user.pem('client-key')}" if certificate else ""
+
+
+def _impersonation(user: Mapping[str, Any]) -> Headers:
+    """Headers for a user that acts as another one (`kubectl --as`)."""
+    single = {"Impersonate-User": user.get("as"), "Impersonate-Uid": user.get("as-uid")}
+    groups = [("Impersonate-Group", str(group)) for group in user.get("as-groups") or []]
+    extra = [
+        (f"Impersonate-Extra-{key}", str(value))
+        for key, values in (user.get("as-user-extra") or {}).items()
+        for value in values
+    ]
+    return (*((key, str(value)) for key, value in single.items() if value), *groups, *extra)
+
+
+async def _from_gcloud(user: Entry) -> Credential:
+    """The way before gke-gcloud-auth-plugin: a token in the file, and a command that prints the next one."""
+    config = user.values["auth-provider"].get("config") or {}
+    token, expiry = config.get("access-token"), str(config.get("expiry") or "")
+    end = datetime.fromisoformat(expiry).astimezone(UTC) if expiry else None
+    if not token or (end and end <= datetime.now(UTC)):
+        command = [str(config.get("cmd-path")), *shlex.split(str(config.get("cmd-args") or ""))]
+        try:
+            printed = json.loads(await run_plugin(command))["credential"]
+            token = printed["access_token"]
+            end = datetime.fromisoformat(printed["token_expiry"]).astimezone(UTC)
+        except (PluginFailed, OSError, ValueError, KeyError, TypeError) as error:
+            raise ConfigException(
+                f"{user.file}: {command[0]} gives no token ({error}): use gke-gcloud-auth-plugin"
+            ) from error
+    return Credential(bearer(token), expires=end, source="with gcloud auth login")

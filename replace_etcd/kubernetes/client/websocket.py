@@ -1,0 +1,75 @@
+"""A WebSocket to the API server, for commands in pods.
+
+The official client's helper joins stdout and stderr and gives no exit code, so the frames are read here.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import asynccontextmanager
+
+import aiohttp
+
+from replace_etcd.errors import NotSent, NotStarted, Unauthenticated
+from replace_etcd.kubernetes.client.api_server import RATE_LIMIT
+from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
+from replace_etcd.runtime.token_bucket import TokenBucket
+
+HANDSHAKE_SECONDS = 10.0
+
+
+class WebSockets:
+    """Opens WebSockets to one API server."""
+
+    def __init__(self, connection: Connection, limit: TokenBucket) -> None:
+        self._connection = connection
+        self._limit = limit
+
+    async def frames(
+        self, path: str, seconds: float, silence: float
+    ) -> AsyncGenerator[tuple[int, bytes], None]:
+        """Yield each piece of data with its channel; `ConnectionBroken` if the stream does not end normally.
+
+        Errors are translated here and not around the sink, whose own errors (a full disk) are also OSErrors.
+        """
+        end = asyncio.get_running_loop().time() + seconds
+        try:
+            async with self._open(path, min(seconds, HANDSHAKE_SECONDS)) as socket:
+                while message := await _next_message(socket, silence, end):
+                    if message.type is aiohttp.WSMsgType.BINARY and len(message.data) > 1:
+                        yield message.data[0], message.data[1:]
+        except (TimeoutError, aiohttp.ClientError, OSError) as error:
+            raise ConnectionBroken(str(error) or "no answer in time") from error
+
+    @asynccontextmanager
+    async def _open(self, path: str, seconds: float) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+        waited = await self._limit.take(seconds)
+        if waited is None:
+            raise NotSent(f"the command was not sent: the {RATE_LIMIT}")
+        try:
+            async with asyncio.timeout(seconds - waited):
+                socket = await self._connection.websocket(path)
+        except Unauthenticated as error:
+            raise NotSent(f"exec was not sent: {error.message}") from error
+        except ExecRefused as error:
+            if error.status == 401:  # it says nothing of the pod, and renewed credentials may help
+                raise NotSent(f"{error}: {self._connection.identity_problem}") from error
+            if error.status in (400, 403, 404, 422):  # 422 is a policy that refuses
+                raise NotStarted(str(error)) from error
+            raise
+        async with socket:
+            yield socket
+
+
+class ConnectionBroken(Exception):
+    """The connection broke, or nothing came for too long."""
+
+
+async def _next_message(
+    socket: aiohttp.ClientWebSocketResponse, silence: float, end: float
+) -> aiohttp.WSMessage | None:
+    """Return the next message, None at the end; `TimeoutError` after `end`, even if messages keep coming."""
+    left = end - asyncio.get_running_loop().time()
+    if left <= 0:
+        raise TimeoutError
+    async with asyncio.timeout(min(silence, left)):
+        return await anext(socket, None)

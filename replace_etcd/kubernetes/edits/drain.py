@@ -1,0 +1,173 @@
+"""`kubectl drain`, as a plan that can be read first and as the evictions.
+
+The filters are kubectl's (https://github.com/kubernetes/kubectl/blob/master/pkg/drain/filters.go): finished pods
+are evicted, DaemonSet pods and mirror pods stay, unmanaged pods and emptyDir data need consent. Beyond kubectl: no
+etcd pod but the failed one is ever evicted.
+"""
+
+import asyncio
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
+from replace_etcd.kubernetes.edits.patches import ChangePermit
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
+from replace_etcd.models.plan import DrainedPod
+from replace_etcd.models.steps import DrainInput
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+BLOCKED_RETRY_SECONDS = 5.0  # kubectl's pause before it repeats an eviction that a budget blocks
+GONE_SECONDS = 600.0
+PODS_SHOWN = 3  # in a heartbeat, which is shown on one line
+MIRROR = "kubernetes.io/config.mirror"
+
+
+def verdict(pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: str) -> tuple[bool, str, str]:
+    """Return whether to evict a pod, why not, and what forbids the whole drain (empty if nothing does)."""
+    metadata, spec = pod["metadata"], pod["spec"]
+    owner = next((o for o in metadata.get("ownerReferences") or [] if o.get("controller")), None)
+    finished = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+    volumes = spec.get("volumes") or []
+    if MIRROR in (metadata.get("annotations") or {}):
+        return False, "mirror pod", ""
+    if owner is not None and owner["kind"] == "DaemonSet" and not finished:
+        return False, "DaemonSet pod", ""
+    if is_etcd_pod(pod, etcd_name):
+        return False, "etcd pod", "it is an etcd pod, too; use --drain replica"
+    if any("emptyDir" in volume for volume in volumes) and not delete_emptydir_data and not finished:
+        return False, "emptyDir data", "its emptyDir data would be lost; set delete_emptydir_data"
+    if owner is None and not finished and not force:
+        return False, "unmanaged", "no controller would re-create it; use --force-drain or --drain replica"
+    return True, "", ""
+
+
+async def pods_on(tools: Toolbox, node: str) -> list[Object]:
+    """Return the pods of all namespaces on a node."""
+    return await tools.cluster.find(POD, fields=f"spec.nodeName={node}")
+
+
+def drain_verdicts(
+    tools: Toolbox, pods: list[Object], *, delete_emptydir_data: bool, force: bool, skip: set[str]
+) -> tuple[list[DrainedPod], list[str]]:
+    """Return every pod on the node with its verdict, and what forbids the drain."""
+    rows, forbidden = [], []
+    for pod in pods:
+        metadata = pod["metadata"]
+        if metadata["uid"] in skip:
+            continue
+        evict, reason, objection = verdict(
+            pod,
+            delete_emptydir_data=delete_emptydir_data,
+            force=force,
+            etcd_name=tools.settings.stateful_set,
+        )
+        name, namespace = metadata["name"], metadata["namespace"]
+        rows.append(
+            DrainedPod(
+                namespace=namespace, name=name, uid=metadata["uid"], evict=evict, reason=reason or objection
+            )
+        )
+        if objection:
+            forbidden.append(f"{namespace}/{name}: {objection}")
+    return rows, forbidden
+
+
+class Drain:
+    """One attempt to empty the node."""
+
+    def __init__(self, tools: Toolbox, input: DrainInput, permit: ChangePermit) -> None:
+        self._tools = tools
+        self._input = input
+        self._permit = permit
+        self._skip = {*input.skip_uids, input.target.pod_uid}
+        self._listed: dict[str, Object] = {}
+        self._total = 0
+        self._remaining: dict[str, str] = {}  # the pods that are not gone yet, and what each waits for
+
+    async def run(self) -> list[str]:
+        """Evict the pods and wait until each is gone; return their names.
+
+        The list is made once, as in kubectl: a pod that tolerates the cordon and comes back to the node is not evicted
+        again.
+        """
+        pods = await pods_on(self._tools, self._input.target.node)
+        self._listed = {pod["metadata"]["uid"]: pod for pod in pods}
+        rows, forbidden = drain_verdicts(
+            self._tools,
+            pods,
+            delete_emptydir_data=self._input.delete_emptydir_data,
+            force=self._input.force,
+            skip=self._skip,
+        )
+        if forbidden:
+            raise DrainBlocked("; ".join(forbidden))
+        evicted = [row for row in rows if row.evict]
+        self._total = len(evicted)
+        self._remaining = {_name(row): "to be evicted" for row in evicted}
+        self._report()
+        await self._until_gone(evicted)
+        return [row.name for row in evicted]
+
+    async def _until_gone(self, evicted: list[DrainedPod]) -> None:
+        """`OutcomeUnknown` if one eviction fails while another may still take effect."""
+        try:
+            await gather(*(self._evict_and_wait(row) for row in evicted))
+        except (ClusterError, NotYet) as error:
+            if self._permit.nothing_under_way:
+                raise
+            raise OutcomeUnknown(
+                f"an eviction failed while another one had no answer yet, and may take effect: {error}"
+            ) from error
+
+    async def _evict_and_wait(self, row: DrainedPod) -> None:
+        while reason := await self._evict(row):
+            self._report(row, f"blocked: {reason}")
+            await asyncio.sleep(BLOCKED_RETRY_SECONDS)
+        self._report(row, "is terminating")
+        await self._gone(row)
+        del self._remaining[_name(row)]
+        self._report()
+
+    def _report(self, row: DrainedPod | None = None, state: str = "") -> None:
+        """Report how many pods are gone, and what some of the others wait for."""
+        if row is not None:
+            self._remaining[_name(row)] = state
+        remaining = list(self._remaining.items())
+        shown = "".join(f"; {name} {state}" for name, state in remaining[:PODS_SHOWN])
+        more = f"; and {len(remaining) - PODS_SHOWN} more" if len(remaining) > PODS_SHOWN else ""
+        report_progress(f"{self._total - len(remaining)} of {self._total} pods gone{shown}{more}")
+
+    async def _evict(self, row: DrainedPod) -> str:
+        """Request the eviction; return why it is blocked, or nothing."""
+        await self._permit.check_before_change()
+        try:
+            eviction = await self._tools.cluster.evict(row.namespace, row.name, uid=row.uid)
+        except ClusterError as error:
+            self._permit.settled()
+            if error.status == 409:  # another pod has the name now, so this one is gone
+                return ""
+            if any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes):
+                return "its namespace is being deleted"
+            raise
+        self._permit.settled()
+        return "" if eviction.admitted else eviction.reason
+
+    async def _gone(self, row: DrainedPod) -> None:
+        try:
+            await self._tools.cluster.wait_for(
+                POD,
+                row.name,
+                row.namespace,
+                lambda pod: pod is None or pod["metadata"]["uid"] != row.uid,
+                seconds=GONE_SECONDS,
+                after=self._listed[row.uid],
+            )
+        except NotYet as error:
+            raise NotYet(
+                f"pod {row.namespace}/{row.name} was evicted, but is still terminating after {GONE_SECONDS:.0f} s"
+            ) from error
+
+
+def _name(row: DrainedPod) -> str:
+    return f"{row.namespace}/{row.name}"

@@ -1,0 +1,158 @@
+"""The edit of the StatefulSet, made and undone: the flag `--initial-cluster-state` and the update strategy."""
+
+from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.patches import replaced
+from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
+from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.toolbox import Toolbox
+
+ON_DELETE = {"type": "OnDelete"}
+
+
+def stateful_set_name(target: ReplacementTarget) -> str:
+    """Return the name of the StatefulSet in the plan: its pods are called NAME-ORDINAL.
+
+    The settings may have another name by now, and records of earlier releases have the pod's only.
+    """
+    return target.replica.rpartition("-")[0]
+
+
+async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> Object:
+    """Read the StatefulSet; `PreconditionFailed` if it is not the one of the plan."""
+    name = stateful_set_name(target)
+    return must_be_pinned(await tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target)
+
+
+def must_be_pinned(found: Object | None, target: ReplacementTarget) -> Object:
+    """Return the StatefulSet; `PreconditionFailed` if it is not the one of the plan."""
+    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
+        raise PreconditionFailed(
+            f"the StatefulSet of {target.user_cluster} was deleted or re-created since the plan was made"
+        )
+    return found
+
+
+def strategy_meanwhile(target: ReplacementTarget) -> Object:
+    """Return the update strategy during the replacement: `OnDelete`, unless a controller would undo the edit."""
+    return target.update_strategy if target.is_reconciled else ON_DELETE
+
+
+def on_delete_stays(pods: list[str]) -> str:
+    """Say that the update strategy is not restored."""
+    return f"updateStrategy stays OnDelete, because a rollout would restart {', '.join(pods)}"
+
+
+def way_to_roll_out(target: ReplacementTarget) -> WayOut:
+    """Return how to restore the strategy. That restarts pods, so it is only for a cluster that is whole again."""
+    return WayOut(
+        sentence="once every member is healthy, and not before, continue the rollout",
+        commands=[
+            kubectl_commands.set_strategy(
+                target.user_cluster, stateful_set_name(target), target.update_strategy
+            )
+        ],
+    )
+
+
+def flag_back(found: Object, target: ReplacementTarget) -> Patch:
+    """Return the patch that restores the flag, if it is still ours; with `OnDelete`, no pod is restarted for it."""
+    if flag_of(found, target) == target.flag.existing != target.flag.original:
+        return [replaced(target.flag.path, target.flag.original), replaced("/spec/updateStrategy", ON_DELETE)]
+    return []
+
+
+def strategy_back(found: Object, target: ReplacementTarget) -> Patch:
+    """Return the patch that restores the strategy, if it is still ours."""
+    if found["spec"]["updateStrategy"] == ON_DELETE != target.update_strategy:
+        return [replaced("/spec/updateStrategy", target.update_strategy)]
+    return []
+
+
+async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
+    """Check that our edit is still there and nobody else edits: before the removal, the run rolls back otherwise."""
+    found = await read_stateful_set(tools, target)
+    strategy = found["spec"]["updateStrategy"]
+    if flag_of(found, target) != target.flag.existing or strategy != strategy_meanwhile(target):
+        raise PreconditionFailed(
+            f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
+            f" the updateStrategy {strategy}"
+        )
+    if target.template_digest and template_digest(found, target.flag) != target.template_digest:
+        raise PreconditionFailed(
+            "somebody changed the pod template of the StatefulSet, for a rollout or an upgrade"
+        )
+
+
+async def pods_of(tools: Toolbox, stateful_set: Object) -> list[Object]:
+    """Return the pods that the StatefulSet owns, by name."""
+    labels = stateful_set["spec"]["selector"].get("matchLabels") or {}
+    pods = await tools.cluster.find(
+        POD, stateful_set["metadata"]["namespace"], labels=",".join(f"{k}={v}" for k, v in labels.items())
+    )
+    return owned_pods(pods, stateful_set)
+
+
+def owned_pods(pods: list[Object], stateful_set: Object) -> list[Object]:
+    """Return those of the pods that the StatefulSet owns, by name."""
+    uid = stateful_set["metadata"]["uid"]
+    owned = [p for p in pods if any(o["uid"] == uid for o in p["metadata"].get("ownerReferences") or [])]
+    return sorted(owned, key=lambda pod: str(pod["metadata"]["name"]))
+
+
+def revision_of(pod: Object) -> str | None:
+    """Return the name of the ControllerRevision from which the pod was created."""
+    return (pod["metadata"].get("labels") or {}).get("controller-revision-hash")
+
+
+def has_other_revision(pod: Object, stateful_set: Object) -> bool:
+    """Whether a pod has another revision than the template; equal templates share a ControllerRevision."""
+    return bool(revision_of(pod) != stateful_set["status"].get("updateRevision"))
+
+
+def partition_of(strategy: Object) -> int:
+    """Return the ordinal below which a rollout leaves pods alone; 0 without one."""
+    return int((strategy.get("rollingUpdate") or {}).get("partition") or 0)
+
+
+def ordinal_of(pod: str) -> int:
+    """Return the ordinal in the name of a pod."""
+    return int(pod.rpartition("-")[2])
+
+
+def is_below(pod: str, strategy: Object) -> bool:
+    """Whether the strategy's partition keeps a rollout away from the pod."""
+    return ordinal_of(pod) < partition_of(strategy)
+
+
+def would_restart(pod: Object, stateful_set: Object, strategy: Object) -> bool:
+    """Whether the controller would restart the pod under this strategy."""
+    is_reached = strategy != ON_DELETE and not is_below(pod["metadata"]["name"], strategy)
+    return is_reached and has_other_revision(pod, stateful_set)
+
+
+def flag_of(stateful_set: Object, target: ReplacementTarget) -> str | None:
+    """Return the flag's text in the template."""
+    value: str | None = read_pointer(stateful_set, target.flag.path)
+    return value
+
+
+def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
+    """Return the flag's text in a pod, where an admission webhook may have added containers and variables.
+
+    A survivor of an older template may have any other text, or none: it counts as not edited.
+    """
+    if target.joins_by_itself:
+        return target.flag.original
+    if is_in_config_map(target.flag):
+        text = flag_in_config_map_of(pod, target.container, target.flag)
+    else:
+        text = flag_text_in(pod, target.container) or None
+    if text != target.flag.existing and any(
+        each.pod_uid == pod["metadata"].get("uid") for each in target.survivors
+    ):
+        return target.flag.original
+    return text

@@ -1,0 +1,46 @@
+"""Whether a claim has a usable PersistentVolume, and which one it can get where nothing creates volumes; pure.
+
+https://kubernetes.io/docs/concepts/storage/persistent-volumes/#binding
+"""
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.placement.resources import quantity
+
+NO_PROVISIONER = "kubernetes.io/no-provisioner"
+RETAIN = "Retain"
+KEPT_FOR = "replace-etcd/kept-for"  # on a PersistentVolume that was left on a dead node: whose it was, and its policy
+
+
+def fits_claim(volume: Object, wanted: Object) -> bool:
+    """Whether a volume is free, and as the spec of a claim asks for."""
+    offered = volume["spec"]
+    return (
+        not offered.get("claimRef")
+        and not volume["metadata"].get("deletionTimestamp")
+        and (offered.get("storageClassName") or "") == (wanted.get("storageClassName") or "")
+        and (offered.get("volumeMode") or "Filesystem") == (wanted.get("volumeMode") or "Filesystem")
+        and set(wanted["accessModes"]) <= set(offered["accessModes"])
+        and quantity(offered["capacity"]["storage"]) >= quantity(wanted["resources"]["requests"]["storage"])
+    )
+
+
+def claim_problem(claim: Object) -> str:
+    """Return why no new pod can use the claim; empty if one can."""
+    name, phase = claim["metadata"]["name"], (claim.get("status") or {}).get("phase", "Bound")
+    if since := claim["metadata"].get("deletionTimestamp"):
+        return f"claim {name} is being deleted since {since}"
+    return "" if phase == "Bound" else f"claim {name} is {phase}, not Bound"
+
+
+def volume_problem(name: str, volume: Object | None) -> str:
+    """Return why a new pod cannot rely on the PersistentVolume of a bound claim; empty if it can."""
+    if volume is None:
+        return f"PersistentVolume {name} does not exist"
+    if since := volume["metadata"].get("deletionTimestamp"):
+        return f"PersistentVolume {name} is being deleted since {since}"
+    status = volume.get("status") or {}
+    if status.get("phase") in ("Failed", "Released"):
+        return ": ".join(
+            filter(None, [f"PersistentVolume {name} is {status['phase']}", status.get("message")])
+        )
+    return ""

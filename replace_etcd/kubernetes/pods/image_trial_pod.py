@@ -1,0 +1,158 @@
+"""The Pod that shows whether a node can start the containers of the etcd pod template; pure.
+
+It has the template's images, variables, Secrets and ConfigMaps, but no claim, and none of its labels or commands. So
+no Service sends requests to it, and it never starts a member.
+"""
+
+import posixpath
+from collections.abc import Iterator
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.pods.trial_pod import LABEL, LIFE_SECONDS, NOT_CREATED, NOT_PULLED
+
+NO_PROGRAM = "/replace-etcd-runs-nothing"
+"""The command for an unknown image: the runtime misses it only after the image is pulled and the container created."""
+NOT_RUN = ("StartError", "ContainerCannotRun", "ContainerStatusUnknown")
+_ENDS_A_TRIAL = (
+    *NOT_PULLED,
+    *NOT_CREATED,
+    "RunContainerError",
+    "ImageInspectError",
+    "SignatureValidationFailed",
+)
+_OF_POD = (
+    "serviceAccountName",
+    "imagePullSecrets",
+    "securityContext",
+    "runtimeClassName",
+    "tolerations",
+    "os",
+)
+_OF_CONTAINER = ("name", "image", "imagePullPolicy", "env", "envFrom", "securityContext", "resources")
+_WITHOUT_DATA = {"secret", "configMap", "projected", "downwardAPI"}
+
+
+def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
+    """Return the containers of which the old pod does not show that they start on the node, each with the reason."""
+    had = {each["name"]: each.get("image") for each in all_containers(old["spec"])}
+    statuses, found = _statuses(old), {}
+    for container in all_containers(pod["spec"]):
+        name, image = container["name"], container["image"]
+        if old["spec"].get("nodeName") != node or had.get(name) != image or not _has_run(statuses.get(name)):
+            found[name] = f"the old pod does not show that {image} runs on {node}"
+        elif container.get("imagePullPolicy") == "Always":
+            found[name] = f"{image} is pulled for each start"
+    return found
+
+
+def _has_run(status: Object | None) -> bool:
+    state, last = (status or {}).get("state") or {}, (status or {}).get("lastState") or {}
+    if (state.get("waiting") or {}).get("reason") in _ENDS_A_TRIAL:
+        return False
+    ended = state.get("terminated") or last.get("terminated")
+    return "running" in state or (ended is not None and ended.get("reason") not in NOT_RUN)
+
+
+def _statuses(pod: Object) -> dict[str, Object]:
+    status = pod.get("status") or {}
+    both = [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
+    return {each["name"]: each for each in both}
+
+
+def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) -> Object:
+    """Return the trial for the new `pod`, whose container `etcd` runs etcd; init containers become regular ones."""
+    spec = pod["spec"]
+    volumes = [volume for volume in spec["volumes"] if not _WITHOUT_DATA.isdisjoint(volume)]
+    kept = {volume["name"] for volume in volumes}
+    containers = [
+        {
+            **{field: each[field] for field in _OF_CONTAINER if field in each},
+            "command": _version_command(each) if each["name"] == etcd else [NO_PROGRAM],
+            "volumeMounts": [mount for mount in each.get("volumeMounts") or [] if mount["name"] in kept],
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        }
+        for each in all_containers(spec)
+    ]
+    owner = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "name": claim["metadata"]["name"],
+        "uid": claim["metadata"]["uid"],
+        "controller": True,  # so that it blocks no drain
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": name,
+            "namespace": pod["metadata"]["namespace"],
+            "labels": {LABEL: "template"},
+            "ownerReferences": [owner],
+        },
+        "spec": {
+            **{field: spec[field] for field in _OF_POD if field in spec},
+            "nodeName": node,  # another replacement may have cordoned the node
+            "containers": containers,
+            "volumes": volumes,
+            "restartPolicy": "Never",
+            "automountServiceAccountToken": False,
+            "activeDeadlineSeconds": LIFE_SECONDS,
+        },
+    }
+
+
+def _version_command(container: Object) -> list[str]:
+    """Return a command that prints a version: of the template's own program if that is etcd, otherwise of etcdctl."""
+    program = (container.get("command") or [""])[0]
+    return [program, "--version"] if posixpath.basename(program) == "etcd" else ["etcdctl", "version"]
+
+
+def without_requests(trial: Object) -> Object:
+    """Return the trial with requests of zero, so that it fits on the node beside the old pod."""
+    containers = []
+    for each in trial["spec"]["containers"]:
+        resources = each.get("resources") or {}
+        stated = {*(resources.get("requests") or {}), *(resources.get("limits") or {})}
+        zero = dict.fromkeys(stated & {"cpu", "memory", "ephemeral-storage"}, "0")
+        requests = {**(resources.get("requests") or {}), **zero}
+        containers.append({**each, "resources": {**resources, "requests": requests}})
+    return {**trial, "spec": {**trial["spec"], "containers": containers}}
+
+
+def has_result(trial: Object | None) -> bool:
+    """Whether every container of the trial has ended or cannot start, or the kubelet has rejected the Pod."""
+    if trial is None or (trial.get("status") or {}).get("phase") == "Failed":
+        return True
+    return all(_result(trial, each["name"]) for each in _own_containers(trial))
+
+
+def failures(trial: Object) -> Iterator[str]:
+    """Find what has kept a container of the trial from starting, in Kubernetes' words."""
+    status = trial.get("status") or {}
+    if status.get("phase") == "Failed" and status.get("reason"):
+        yield f"the kubelet rejects the pod: {status['reason']}: {status.get('message', '')}"
+        return
+    for container in _own_containers(trial):
+        result = _result(trial, container["name"])
+        said = str(result.get("message") or "").strip()[-300:]
+        is_expected = container["command"] == [NO_PROGRAM] and ("exitCode" in result or NO_PROGRAM in said)
+        if result.get("exitCode") != 0 and not is_expected:
+            how = said or f"exit code {result.get('exitCode')}"
+            yield f"container {container['name']} ({container['image']}): {result.get('reason', 'no status')}: {how}"
+
+
+def _own_containers(trial: Object) -> list[Object]:
+    """Return the containers of the trial, without those that a webhook has added."""
+    containers = trial["spec"]["containers"]
+    return [
+        each
+        for each in containers
+        if (each.get("command") or [""])[-1] in (NO_PROGRAM, "--version", "version")
+    ]
+
+
+def _result(trial: Object, container: str) -> Object:
+    state = _statuses(trial).get(container, {}).get("state") or {}
+    waiting: Object = state.get("waiting") or {}
+    return waiting if waiting.get("reason") in _ENDS_A_TRIAL else state.get("terminated") or {}

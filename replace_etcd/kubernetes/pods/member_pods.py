@@ -1,0 +1,189 @@
+"""What Kubernetes knows of many members at once: their pods and nodes, in few requests.
+
+Only what a survey needs is kept of each object: the pods and nodes of a large admin cluster take hundreds of MB.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+FEW_SELECTORS = 5
+"""With more different selectors, one list of all pods costs the API server less than a list for each."""
+NAMESPACES_AT_ONCE = 16
+LONGEST_REASON = 200
+VOLUMES_SECONDS = 10.0
+PodName = tuple[str, str]
+"""Namespace and name."""
+
+
+@dataclass(frozen=True)
+class MemberPod:
+    """One pod, as far as it says something about its member."""
+
+    node: str
+    ready: bool
+    running: bool
+    """Whether a command can run in etcd's container."""
+    why: str
+    """Why it is not Ready; empty if it is."""
+    since: datetime | None
+    revision: str
+    pod: Object | None = None
+    """The whole pod if it is not Ready, since a diagnosis needs it; otherwise only its name, node and readiness."""
+
+
+MISSING = MemberPod(node="", ready=False, running=False, why="it has no pod", since=None, revision="")
+
+
+@dataclass(frozen=True)
+class MemberPods:
+    """The pods of many StatefulSets, and the namespaces whose pods may not be read."""
+
+    pods: dict[PodName, MemberPod]
+    forbidden: frozenset[str]
+
+
+def pod_names(stateful_set: Object) -> list[str]:
+    """Return the names that the pods of a StatefulSet have, whether they exist or not."""
+    spec = stateful_set["spec"]
+    first = (spec.get("ordinals") or {}).get("start", 0)
+    return [f"{stateful_set['metadata']['name']}-{first + n}" for n in range(spec.get("replicas", 1))]
+
+
+def claim_names(stateful_set: Object, pod: str) -> list[str]:
+    """Return the names of the claims that the StatefulSet makes for a pod."""
+    return [
+        f"{template['metadata']['name']}-{pod}"
+        for template in stateful_set["spec"].get("volumeClaimTemplates") or []
+    ]
+
+
+async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selectors: set[str]) -> MemberPods:
+    """Read the pods in `containers`, which names etcd's container in each; cluster-wide if the rights allow it."""
+    pods: dict[PodName, MemberPod] = {}
+    forbidden: set[str] = set()
+    namespaces = sorted({namespace for namespace, _ in containers})
+    wanted = sorted(selectors) if len(selectors) <= FEW_SELECTORS and "" not in selectors else [""]
+
+    async def read(namespace: str | None) -> None:
+        for labels in wanted:
+            async for page in tools.cluster.pages(POD, namespace, labels=labels or None):
+                for pod in page:
+                    name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+                    if name in containers:
+                        pods[name] = _read_pod(pod, containers[name])
+
+    async def read_one(namespace: str, at_once: asyncio.Semaphore) -> None:
+        async with at_once:
+            try:
+                await read(namespace)
+            except Forbidden:
+                forbidden.add(namespace)
+
+    if len(namespaces) > 1:
+        try:
+            await read(None)
+            return MemberPods(pods, frozenset())
+        except Forbidden:
+            pass  # the rights may be given in each namespace
+    at_once = asyncio.Semaphore(NAMESPACES_AT_ONCE)
+    await gather(*(read_one(namespace, at_once) for namespace in namespaces))
+    return MemberPods(pods, frozenset(forbidden))
+
+
+async def read_ready_nodes(tools: Toolbox) -> dict[str, bool] | None:
+    """Return whether each node is Ready, by its name and by its host's; None if nodes may not be listed."""
+    nodes: dict[str, bool] = {}
+    try:
+        async for page in tools.cluster.pages(NODE):
+            for node in page:
+                host = (node["metadata"].get("labels") or {}).get(HOSTNAME)
+                nodes |= dict.fromkeys({node["metadata"]["name"], host} - {None}, node_is_ready(node))
+    except Forbidden:
+        return None
+    return nodes
+
+
+async def find_lost_nodes(
+    tools: Toolbox, pods: MemberPods, claims: Mapping[PodName, list[str]], nodes: Mapping[str, bool]
+) -> MemberPods:
+    """Return the pods with a node also for those that are gone or wait, since their volume is on a lost one.
+
+    It may be deleted, or not Ready: people then delete its pods by force.
+    """
+    waiting = {
+        name: own
+        for name, own in claims.items()
+        if name[0] not in pods.forbidden and not pods.pods.get(name, MISSING).node
+    }
+    if not waiting or not nodes:
+        return pods
+    found: dict[PodName, str] = {}
+
+    async def find(name: PodName, own: list[str]) -> None:
+        for claim in own:
+            node = await _only_node_of(tools, name[0], claim)
+            if node and not nodes.get(node):
+                found[name] = node
+
+    with suppress(Forbidden, TimeoutError):  # then their own words have to do
+        async with asyncio.timeout(VOLUMES_SECONDS):
+            await gather(*(find(name, own) for name, own in waiting.items()))
+    placed = {name: replace(pods.pods.get(name, MISSING), node=node) for name, node in found.items()}
+    return replace(pods, pods=pods.pods | placed)
+
+
+async def _only_node_of(tools: Toolbox, namespace: str, name: str) -> str:
+    claim = await tools.cluster.get(CLAIM, name, namespace)
+    bound = claim["spec"].get("volumeName") if claim else None
+    volume = await tools.cluster.get(VOLUME, bound) if bound else None
+    return node_of_volume(volume, claim) if volume and claim else ""
+
+
+def _read_pod(pod: Object, container: str) -> MemberPod:
+    status, ready = pod.get("status") or {}, is_ready(pod)
+    conditions = {each["type"]: each for each in status.get("conditions") or []}
+    statuses = {each["name"]: each for each in status.get("containerStatuses") or []}
+    state = (statuses.get(container) or {}).get("state") or {}
+    since = (conditions.get("Ready") or {}).get("lastTransitionTime")
+    return MemberPod(
+        node=pod["spec"].get("nodeName") or "",
+        ready=ready,
+        running="running" in state,
+        why="" if ready else _why_not_ready(pod, state, conditions)[:LONGEST_REASON],
+        since=datetime.fromisoformat(since) if since and not ready else None,
+        revision=(pod["metadata"].get("labels") or {}).get("controller-revision-hash", ""),
+        pod=_essentials(pod, conditions["Ready"]) if ready else pod,
+    )
+
+
+def _essentials(pod: Object, ready: Object) -> Object:
+    metadata = {key: pod["metadata"].get(key) for key in ("name", "uid")}
+    return {
+        "metadata": metadata,
+        "spec": {"nodeName": pod["spec"].get("nodeName")},
+        "status": {"conditions": [ready]},
+    }
+
+
+def _why_not_ready(pod: Object, state: Object, conditions: Object) -> str:
+    """Return the first reason that explains the others, in Kubernetes' own words."""
+    if pod["metadata"].get("deletionTimestamp"):
+        return "its pod is being deleted"
+    scheduled = conditions.get("PodScheduled")
+    if scheduled and scheduled["status"] != "True":
+        return f"its pod is not scheduled: {scheduled.get('message') or scheduled.get('reason') or 'no reason given'}"
+    for kind in ("waiting", "terminated"):
+        if kind in state:
+            return f"its container is {kind}: {state[kind].get('reason') or 'no reason given'}"
+    return "its pod is not Ready"

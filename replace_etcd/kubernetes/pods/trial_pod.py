@@ -1,0 +1,123 @@
+"""The trial Pod: the utility Pod without certificates, for a few commands outside of the utility Pod's lifetime.
+
+The preflight tries the image and the wipe in it, and the last step deletes kept data. The claim owns the Pod, and a
+deadline ends it if the worker is killed.
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from replace_etcd.cluster import POD, AdminCluster, Object
+from replace_etcd.errors import NotStarted, NotYet
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, utility_pod, why_not_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.settings import Settings
+
+LABEL = "replace-etcd/trial"
+RUN = "trial"
+NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+NOT_CREATED = ("CreateContainerConfigError", "CreateContainerError")
+LIFE_SECONDS = 600
+START_SECONDS = 40.0
+"""A container runtime waits 30 s for a registry that does not answer."""
+
+
+def trial_pod_name(settings: Settings) -> str:
+    """Return the Pod's name, which no utility Pod has: theirs end with a number."""
+    return f"{settings.utility_name_prefix}-trial"
+
+
+def can_mount_volume(target: ReplacementTarget) -> bool:
+    """Whether a second Pod can mount the volume beside the replica's."""
+    return not target.claim_is_exclusive and not target.volume_to_leave
+
+
+def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
+    """Return the Pod: it has the node, the image, the user and, if it can, the volume of the utility Pod."""
+    owner = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "name": target.claim,
+        "uid": target.claim_uid,
+        "controller": True,  # so that it blocks no drain
+    }
+    spec = utility_pod(target, settings, RUN, 0)["spec"]
+    (container,) = spec["containers"]
+    volume = spec["volumes"][0] if can_mount_volume(target) else {"name": "data", "emptyDir": {}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": trial_pod_name(settings),
+            "namespace": target.user_cluster,
+            "labels": {LABEL: "image"},
+            "ownerReferences": [owner],
+        },
+        "spec": {
+            **spec,
+            "containers": [container | {"volumeMounts": container["volumeMounts"][:1]}],
+            "volumes": [volume],
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": LIFE_SECONDS,
+        },
+    }
+
+
+def is_trial(pod: Object) -> bool:
+    """Whether this is a trial Pod."""
+    return LABEL in (pod["metadata"].get("labels") or {})
+
+
+def failure_of(pod: Object | None) -> Object:
+    """Return the state in which the container has ended or cannot start, or the kubelet's rejection; else nothing."""
+    status: Object = (pod or {}).get("status") or {}
+    statuses = status.get("containerStatuses") or []
+    state = next((each.get("state") for each in statuses if each["name"] == CONTAINER), None) or {}
+    waiting: Object = state.get("waiting") or {}
+    if waiting.get("reason") in (*NOT_PULLED, *NOT_CREATED):
+        return waiting
+    return state.get("terminated") or (status if status.get("phase") == "Failed" else {})
+
+
+def why_failed(failure: Object) -> str:
+    """Return Kubernetes' own words for a failure."""
+    message = failure.get("message") or f"exit code {failure.get('exitCode')}"
+    return f"{failure.get('reason', 'Error')}: {message}"
+
+
+def must_run(pod: Object) -> None:
+    """`NotStarted` if the Pod has failed."""
+    if failure := failure_of(pod):
+        raise NotStarted(f"pod {pod['metadata']['name']} does not run: {why_failed(failure)}")
+
+
+async def delete_left_over(cluster: AdminCluster, settings: Settings, namespace: str) -> None:
+    """Delete the trial Pod that a killed worker has left."""
+    name = trial_pod_name(settings)
+    left = await cluster.get(POD, name, namespace)
+    if left is not None and is_trial(left):
+        await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)
+
+
+@asynccontextmanager
+async def started(cluster: AdminCluster, manifest: Object) -> AsyncIterator[Object]:
+    """Create the Pod, yield it once it is Ready or has failed, and delete it. `NotYet` if it does neither in time."""
+    name, namespace = manifest["metadata"]["name"], manifest["metadata"]["namespace"]
+    pod = await cluster.create(POD, manifest, namespace)
+    try:
+        try:
+            found = await cluster.wait_for(
+                POD,
+                name,
+                namespace,
+                lambda found: is_ready(found) or bool(failure_of(found)),
+                seconds=START_SECONDS,
+                after=pod,
+            )
+        except NotYet as error:
+            why = why_not_ready(await cluster.get(POD, name, namespace))
+            raise NotYet(f"pod {name} has not started within {START_SECONDS:g} s: {why or error}") from error
+        yield found or pod
+    finally:
+        await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"], grace=0)

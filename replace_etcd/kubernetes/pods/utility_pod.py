@@ -1,0 +1,209 @@
+"""The manifest of the utility Pod, for the steps and for a person who follows the record's instructions. Pure."""
+
+import posixpath
+from collections.abc import Sequence
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
+from replace_etcd.models.plan import EtcdctlAccess, ReplacementTarget
+from replace_etcd.settings import Settings
+
+CONTAINER = "etcd-utility"
+DATA = "/var/lib/etcd"
+SCRATCH = "/snapshot"
+CLIENT_VOLUME, CLIENT_DIRECTORY = "client", "/etc/replace-etcd/client"
+RUN_LABEL = "replace-etcd/run"
+# PID 1 of a container ignores SIGTERM unless it handles it: the vendor's Pod takes 32 s to end.
+SLEEP_UNTIL_TERM = "trap 'exit 0' TERM; while :; do sleep 5 & wait $!; done"
+
+
+def utility_pod_name(target: ReplacementTarget, settings: Settings) -> str:
+    """Return the Pod's name as the vendor has it: a prefix and the member's ordinal."""
+    return f"{settings.utility_name_prefix}-{target.ordinal}"
+
+
+def data_directory(target: ReplacementTarget) -> str:
+    """Return the path of the data directory in the utility Pod, which mounts the root of the claim."""
+    return DATA if target.data_path == "." else f"{DATA}/{target.data_path}"
+
+
+def log_directory(target: ReplacementTarget) -> str:
+    """Return the path of etcd's log there; empty if it is in the data directory."""
+    return posixpath.normpath(f"{DATA}/{target.log_path}") if target.log_path else ""
+
+
+def access_in_utility_pod(target: ReplacementTarget, settings: Settings) -> EtcdctlAccess:
+    """Return how `etcdctl` reaches the members from a Pod of ours, which has no variables to clear."""
+    update: Object = {"clear": [], "already_set": []}
+    if target.client_secret:
+        update |= {"endpoint": target.client_endpoint, "logs_in_as_root": bool(target.client_password_key)}
+        if not target.client_password_key:
+            update |= {"cert": f"{CLIENT_DIRECTORY}/tls.crt", "key": f"{CLIENT_DIRECTORY}/tls.key"}
+    return (target.etcdctl or documented_access(settings)).model_copy(update=update)
+
+
+def credentials_of_client(target: ReplacementTarget) -> list[Object]:
+    """Return the variable that names the file with root's password, if `client_secret` has one."""
+    file = f"{CLIENT_DIRECTORY}/{target.client_password_key}"
+    return [{"name": PASSWORD_FILE, "value": file}] if target.client_password_key else []
+
+
+def utility_pod(
+    target: ReplacementTarget,
+    settings: Settings,
+    run: str,
+    generation: int,
+    credentials: Sequence[Object] = (),
+) -> Object:
+    """Return the Pod that mounts the failed member's volume on its node, which may be cordoned.
+
+    If that volume is left on a dead node, the Pod is on a survivor's, for the snapshot alone.
+    `credentials` are the variables with which `etcdctl` logs in.
+    """
+    labels = {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": utility_pod_name(target, settings),
+            "namespace": target.user_cluster,
+            "labels": labels,
+        },
+        "spec": {
+            "containers": [_container(target, settings, run, credentials)],
+            "volumes": _volumes(target),
+            # The runbook's second label names one user cluster, and a node may have pods of many.
+            "nodeSelector": {HOSTNAME: target.node_hostname}
+            if target.node_hostname and not target.utility_node
+            else {},
+            "affinity": _node_affinity(target.utility_node or target.node),
+            "tolerations": _tolerations(target),
+            **common_pod_fields(target),
+        },
+    }
+
+
+def common_pod_fields(target: ReplacementTarget) -> Object:
+    """Return what the spec of every Pod of ours has, so that it is admitted wherever etcd's pods are."""
+    context = target.security_contexts.get("pod")
+    return {
+        **target.pod_fields,
+        "imagePullSecrets": target.pull_secrets,
+        "terminationGracePeriodSeconds": 1,
+        "automountServiceAccountToken": False,
+        **({"securityContext": context} if context else {}),
+    }
+
+
+def common_container_fields(target: ReplacementTarget, settings: Settings) -> Object:
+    """Return the same for its container, which runs as etcd's user, so that it may read and delete what etcd wrote."""
+    context = target.security_contexts.get("container", {})
+    if target.image_user and "runAsUser" not in target.security_contexts.get("pod", {}) | context:
+        context = context | {"runAsUser": target.image_user}
+    return {
+        "image": target.utility_image or settings.utility_image,
+        "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
+        **({"securityContext": context} if context else {}),
+        **({"resources": target.resources} if target.resources else {}),
+    }
+
+
+def why_not_ready(pod: Object | None) -> str:
+    """Return what keeps the Pod's container from starting, in Kubernetes' own words, and what helps against it."""
+    status = (pod or {}).get("status") or {}
+    statuses = status.get("containerStatuses") or []
+    waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
+    if not waiting:  # the scheduler or the kubelet may have refused the Pod
+        scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
+        refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
+        return ": ".join(refusal[key] for key in ("reason", "message") if refusal.get(key))
+    said = ": ".join(waiting[key] for key in ("reason", "message") if waiting.get(key))
+    if said == "ContainerCreating":
+        volumes = (pod or {})["spec"].get("volumes") or []
+        secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
+        among = f", among them Secret {', '.join(secrets)}" if secrets else ""
+        return f"{said}: it needs its volumes{among}"
+    return f"{said}; {where_to_copy(statuses[0]['image'])}" if "Pull" in waiting.get("reason", "") else said
+
+
+def where_to_copy(image: str) -> str:
+    """Say what a cluster needs that cannot reach the image's registry."""
+    return (
+        f"if the admin cluster cannot reach {image.partition('/')[0]}, copy {image} into a registry that it can reach,"
+        " and set REPLACE_ETCD_UTILITY_IMAGE to the copy"
+    )
+
+
+def _node_affinity(name: str) -> Object:
+    """Require the node by its name: another node may have the same label `kubernetes.io/hostname`."""
+    field = {"key": "metadata.name", "operator": "In", "values": [name]}
+    terms = {"nodeSelectorTerms": [{"matchFields": [field]}]}
+    return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+
+
+def _tolerations(target: ReplacementTarget) -> list[Object]:
+    """Return the vendor's tolerations and those of the failed pod, so that this Pod can run where that one ran."""
+    own = [
+        _toleration("node.kubernetes.io/not-ready", "NoExecute", 300),
+        _toleration("node.kubernetes.io/unreachable", "NoExecute", 300),
+        _toleration("node.kubernetes.io/unschedulable", "NoSchedule", None),
+    ]
+    return own + [toleration for toleration in target.tolerations if toleration not in own]
+
+
+def _container(
+    target: ReplacementTarget, settings: Settings, run: str, credentials: Sequence[Object]
+) -> Object:
+    uid = {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+    return {
+        "name": CONTAINER,
+        **common_container_fields(target, settings),
+        "env": [uid, {"name": "RUN_TOKEN", "value": run}, *credentials],
+        "volumeMounts": [
+            {"name": "data", "mountPath": DATA},
+            *certificate_mounts(target, settings),
+            {"name": "snapshot", "mountPath": SCRATCH},
+        ],
+    }
+
+
+def _volumes(target: ReplacementTarget) -> list[Object]:
+    claim = {"persistentVolumeClaim": {"claimName": target.claim}}
+    return [
+        {"name": "data", **({"emptyDir": {}} if target.volume_to_leave else claim)},
+        *certificate_sources(target),
+        {"name": "snapshot", "emptyDir": {}},
+    ]
+
+
+def certificate_mounts(target: ReplacementTarget, settings: Settings) -> list[Object]:
+    """Return the mounts of etcd's certificates, and of root's if etcd's own pods have none of root."""
+    mount = {"name": "certificates", "mountPath": settings.certificates_directory}
+    documented = [mount] if target.certificates_secret else []
+    own = [{"name": name, **volume["mount"]} for name, volume in _certificates(target).items()]
+    of_root = [{"name": CLIENT_VOLUME, "mountPath": CLIENT_DIRECTORY, "readOnly": True}]
+    return [*(own or documented), *(of_root if target.client_secret else [])]
+
+
+def certificate_sources(target: ReplacementTarget) -> list[Object]:
+    """Return the volumes of these mounts."""
+    secret = {"secretName": target.certificates_secret, "defaultMode": 420}
+    documented = [{"name": "certificates", "secret": secret}] if target.certificates_secret else []
+    own = [{"name": name, **volume["source"]} for name, volume in _certificates(target).items()]
+    of_root = [{"name": CLIENT_VOLUME, "secret": {"secretName": target.client_secret, "defaultMode": 420}}]
+    return [
+        *(own or documented),
+        *(of_root if target.client_secret else []),
+    ]
+
+
+def _certificates(target: ReplacementTarget) -> dict[str, Object]:
+    """Return the volumes of the etcd container with certificates, by their names in the utility Pod."""
+    volumes = enumerate(target.certificate_volumes)
+    return {f"certificates-{number}" if number else "certificates": volume for number, volume in volumes}
+
+
+def _toleration(key: str, effect: str, seconds: int | None) -> Object:
+    toleration: Object = {"key": key, "operator": "Exists", "effect": effect}
+    return toleration if seconds is None else toleration | {"tolerationSeconds": seconds}

@@ -1,0 +1,132 @@
+"""What is on the failed member's volume, and how much room a wipe leaves: a script that only reads, and its output."""
+
+import re
+from dataclasses import dataclass, field
+from urllib.parse import quote
+
+from replace_etcd.kubernetes.pods.wipe import OLD_DATA, compact
+
+LISTED_FILES = 10
+LONGEST_NAME = 80
+# $1 root of the volume, $2 data directory, $3 directory of the log ("" if it is in the data directory)
+CONTENTS = compact(
+    rf"""
+export LC_ALL=C
+root=$1 dir=$2 log=$3
+for tool in find stat du sort head; do command -v $tool >/dev/null || exit 3; done
+stat -f -c 'space %S %b %a %c %d' "$root" || exit
+exec 2>/dev/null
+entries() {{ place=$1; shift; find "$place" -mindepth 1 -maxdepth 1 ! -name lost+found "$@"; }}
+{{
+  find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{OLD_DATA}*" ')' -prune -o \
+  -exec stat -c '%b %B %h %F' {{}} +
+  [ -z "$log" ] || entries "$log" -name '*.wal' -exec stat -c '%b %B %h %F' {{}} +
+}} | {{
+  bytes=0 count=0
+  while read -r blocks size links kind; do
+    [ "$kind" != directory ] || links=1
+    bytes=$((bytes + blocks * size / links)) count=$((count + 1))
+  done
+  echo "freed $bytes $count"
+}}
+# Every line gets a prefix, so that a name with a line break cannot pass for another line of the output.
+largest() {{
+  sort -rn | {{
+    count=0
+    while read -r line; do
+      count=$((count + 1))
+      [ $count -gt {LISTED_FILES} ] || printf '%s %s\n' "$1" "$line"
+    done
+    echo "count $1 $count"
+  }}
+}}
+# --wal-dir may name any directory inside the data directory.
+is_log='set -- "$1"/*-*.wal; [ -f "$1" ]'
+entries "$dir" ! -name member ! -name '.replaced-*' ! -name '{OLD_DATA}*' \
+  ! '(' -type d -exec sh -c "$is_log" sh {{}} ';' ')' \
+  -exec du -sk {{}} + | largest deleted
+{{
+  entries "$dir" -name '{OLD_DATA}*' -exec du -sk {{}} +
+  path=$dir
+  while [ ${{#path}} -gt ${{#root}} ]; do
+    entries "${{path%/*}}" ! -path "$path" ! -path "$log" -exec du -sk {{}} +
+    path=${{path%/*}}
+  done
+}} | largest staying
+[ -e "$dir/member" ] ||
+  find "$root" -maxdepth 6 -type d -path '*/member/wal' ! -path '*/.replaced-*' ! -path '*/{OLD_DATA}*' \
+  -exec du -sk {{}} + | largest elsewhere
+"""
+)
+_FILE = re.compile(r"(deleted|staying|elsewhere) (\d+)\t(.*)")
+
+
+@dataclass
+class Files:
+    """The largest files or directories of a kind, each with its bytes, and how many there are."""
+
+    largest: list[tuple[str, int]] = field(default_factory=list)
+    count: int = 0
+
+    def __str__(self) -> str:
+        listed = ", ".join(f"{name} ({size_in_words(size)})" for name, size in self.largest)
+        more = self.count - len(self.largest)
+        return f"{listed}, and {more} more" if more > 0 else listed
+
+
+@dataclass(frozen=True)
+class VolumeContents:
+    """Sizes are in bytes. `free_inodes` is None if the file system has no fixed number of inodes."""
+
+    size: int
+    free: int
+    free_inodes: int | None
+    freed: int
+    """By a wipe that deletes the data."""
+    freed_inodes: int
+    deleted: Files
+    """Entries of the data directory that are not etcd's."""
+    staying: Files
+    """Entries that no wipe deletes."""
+    elsewhere: Files
+    """Logs of etcd in other directories, if the data directory has no `member/`."""
+
+
+def contents_command(root: str, directory: str, log: str = "") -> list[str]:
+    """Return the command, for a container that has the volume at `root`."""
+    return ["/bin/sh", "-c", CONTENTS, "sh", root, directory, log]
+
+
+def parse_contents(output: str, root: str) -> VolumeContents:
+    """Read the output of the command; `ValueError` if it is incomplete."""
+    files = {kind: Files() for kind in ("deleted", "staying", "elsewhere")}
+    numbers: dict[str, list[int]] = {}
+    for line in output.split("\n"):
+        kind, *words = line.split(" ")
+        if found := _FILE.fullmatch(line):
+            name = _harmless(found[3].removeprefix(f"{root}/"))
+            files[kind].largest.append((name, int(found[2]) * 1024))
+        elif kind == "count":
+            files[words[0]].count = int(words[1])
+        elif kind in ("space", "freed"):
+            numbers[kind] = [int(word) for word in words]
+    if len(numbers) < 2:
+        raise ValueError(f"unexpected output: {output[:200]!r}")
+    block, blocks, available, inodes, free_inodes = numbers["space"]
+    freed, freed_inodes = numbers["freed"]
+    return VolumeContents(
+        block * blocks, block * available, free_inodes if inodes else None, freed, freed_inodes, **files
+    )
+
+
+def size_in_words(size: int) -> str:
+    """Return a size with the unit that suits it."""
+    for unit, bytes_of_unit in (("GiB", 2**30), ("MiB", 2**20)):
+        if size >= bytes_of_unit:
+            return f"{size / bytes_of_unit:.1f} {unit}"
+    return f"{size // 1024} KiB"
+
+
+def _harmless(name: str) -> str:
+    """Percent-encode a name: anybody may have chosen it, and it is shown in terminals, Markdown and chat messages."""
+    return quote(name[:LONGEST_NAME], safe="/ +=") + ("..." if len(name) > LONGEST_NAME else "")

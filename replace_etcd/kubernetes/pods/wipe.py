@@ -1,0 +1,181 @@
+"""The guarded wipe of etcd's data directory: one script for the activity, for its trial, and for a person. Pure.
+
+If a running etcd loses its files, every health check passes until its next restart. So the script checks itself, inside
+the Pod, where no lost connection can separate the check from the deletion: the Pod and the run must be those of the
+order, and nobody may hold the lock of `member/snap/db`. One atomic `mv` takes `member/` away from a starting etcd
+before anything of it is deleted (docs/contract.md, Fencing, 4).
+"""
+
+import posixpath
+from enum import StrEnum
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.pods.utility_pod import DATA, data_directory, log_directory
+from replace_etcd.models.plan import ReplacementTarget
+
+OLD_DATA = ".replace-etcd-old-"
+"""With the id of the removed member, the directory of its kept data. No wipe deletes such a directory."""
+TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
+TOOL_IS_MISSING, NOT_DELETABLE, NOT_FOUND = 3, 26, 27
+REFUSALS = {
+    21: "the utility Pod was replaced by another one",
+    22: "an etcd is running on this directory",
+    23: "member/ is not the directory that was there when the utility Pod became Ready",
+    24: "the data directory is a link, or not on the volume",
+    25: "another file system is mounted inside the data directory",
+}
+
+
+class Mode(StrEnum):
+    """What the script does after its guards."""
+
+    TRY = "try"
+    WIPE = "wipe"
+
+
+def compact(script: str) -> str:
+    """Return a script without comments and indentation: exec sends it in the URL, which proxies limit to 8 KiB."""
+    lines = (line.strip() for line in script.splitlines())
+    return "\n".join(line for line in lines if line and not line.startswith("#"))
+
+
+# $1 data directory, $2 POD_UID, $3 run token, $4 inode of member/ ("" if there was none), $5 token of the attempt,
+# $6 directory of the log ("" if it is in the data directory), of which only the files of etcd are deleted,
+# $7 the mode, $8 the directory that keeps the old data ("" to delete the data)
+WIPE = compact(
+    rf"""
+set -eu
+export LC_ALL=C
+dir=$1 inode=$4 aside=.replaced-$5 log=${{6:-}} mode=${{7:-wipe}} old=${{8:-}}
+[ "${{POD_UID:-}}" = "$2" ] && [ "${{RUN_TOKEN:-}}" = "$3" ] || exit 21
+for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}"; do
+  case $path in *..*) exit 24 ;; {DATA}|{DATA}/*) ;; *) exit 24 ;; esac
+  # A path below a directory that this user cannot search would look as if it did not exist.
+  while [ ! -e "$path" ] && [ ! -L "$path" ]; do path=${{path%/*}}; done
+  real=$(cd "$path" && pwd -P) || exit {NOT_DELETABLE}
+  [ "$real" = "$path" ] || exit 24
+done
+while read -r _ _ _ _ path _; do
+  case $path in "$dir"/*) echo "$path" >&2; exit 25 ;; esac
+done </proc/self/mountinfo
+[ -d "$log" ] || log=
+entries() {{
+  [ ! -d "$dir" ] || find "$dir" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name '{OLD_DATA}*' "$@"
+}}
+logs() {{ [ -z "$log" ] || find "$log" -maxdepth 1 -name '*.wal' "$@"; }}
+member=$dir/member db=$dir/member/snap/db
+has_lock() {{ command -v flock >/dev/null && [ -f "$db" ]; }}
+
+if [ "$mode" = try ]; then
+  for tool in {" ".join(TOOLS)}; do
+    command -v $tool >/dev/null || {{ echo $tool >&2; exit {TOOL_IS_MISSING}; }}
+  done
+  tree() {{ find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{OLD_DATA}*" ')' -prune -o "$@"; }}
+  # rmdir of a file and unlink of a directory always fail, but only after the kernel has checked everything that
+  # a deletion needs: the mount, permissions, capabilities, sticky bits, and the attributes immutable and append-only.
+  problems=$(
+    set +e
+    {{
+      rmdir "$dir/$aside"
+      # Without unlink, which small images may lack, a directory is tried only by the files in it.
+      ! command -v unlink >/dev/null || tree -type d -exec unlink {{}} ';'
+      tree ! -type d -exec rmdir {{}} +
+      logs ! -type d -exec rmdir {{}} +
+      [ -z "$old" ] || {{ mkdir "$old-$5" && rmdir "$old-$5"; }}
+      # The failed etcd may still hold the lock, and then flock prints nothing.
+      ! has_lock || (flock -n 9 9<"$db")
+    }} 2>&1 | while read -r line; do
+      case $line in *'a directory'|*'No such file'*) ;; *[\'\"]': '*|[fs]*': '*) printf '%s\n' "$line" ;; esac
+    done | head -n 5
+  )
+  [ -z "$problems" ] || {{ printf '%s\n' "$problems" >&2; exit {NOT_DELETABLE}; }}
+  [ ! -e "$member" ] || stat -c %i "$member"
+  exit
+fi
+
+guard() {{ [ ! -e "$member" ] || [ "$(stat -c %i "$member")" = "$inode" ] || exit 23; }}
+[ -z "$inode" ] || guard
+if has_lock; then
+  exec 9<"$db"
+  flock -n 9 || exit 22
+  # From here on only the member/ that is locked may be taken, and none that a starting etcd creates.
+  inode=$(stat -c %i "$member")
+else
+  # Without a lock only the inode tells: a member/ that was not there at first must not be deleted.
+  guard
+fi
+# What was kept is never overwritten: a later member/ is that of a pod that has started on the emptied directory.
+keep() {{
+  to=$1
+  shift
+  for file; do
+    case ${{file##*/}} in lost+found|{OLD_DATA}*|.replaced-*) continue ;; esac
+    [ ! -e "$file" ] || [ -e "$to/${{file##*/}}" ] || mv "$file" "$to"/
+  done
+}}
+if [ -n "$old" ] && [ ! -e "$old/.complete" ] && [ -n "$(entries ! -name '.replaced-*'; logs)" ]; then
+  mkdir -p "$old" ${{log:+"$old/.wal"}}
+  keep "$old" "$member" "$dir"/* "$dir"/.[!.]* "$dir"/..?*
+  [ -z "$log" ] || keep "$old/.wal" "$log"/*.wal
+  : >"$old/.complete"
+  guard
+fi
+# A rename within one directory needs no inode, and a block only if other entries have filled the directory.
+if {{ [ -e "$member" ] || [ -L "$member" ]; }} && ! mv "$member" "$dir/$aside"; then
+  entries ! -name member -exec rm -rf {{}} +
+  guard
+  mv "$member" "$dir/$aside"
+fi
+logs -exec rm -f {{}} +
+entries ! -type d -exec rm -f {{}} +
+entries ! -name member ! -name '.replaced-*' -exec sh -c 'mv "$1" "$2-$$" || rm -rf "$1"' sh {{}} "$dir/$aside" ';'
+exec 9<&-
+entries -name '.replaced-*' -exec rm -rf {{}} +
+left=$(entries; logs)
+[ -z "$left" ] || {{ echo "these files are still there: $left" >&2; exit 1; }}
+"""
+)
+# $1 the directory that keeps the old data. The new member runs beside it, so no other name is accepted.
+DELETE_OLD_DATA = compact(
+    rf"""
+case ${{1##*/}} in {OLD_DATA}?*) ;; *) exit 24 ;; esac
+[ -d "$1" ] || exit {NOT_FOUND}
+rm -rf "$1"
+"""
+)
+
+
+def wipe_command(
+    target: ReplacementTarget, mode: Mode, *, uid: str, run: str, token: str, inode: str = ""
+) -> list[str]:
+    """Return the command for a Pod that mounts the volume. The trial prints the inode of `member/`, if there is one."""
+    old = old_data_directory(target) if target.keeps_old_data else ""
+    arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
+    return ["/bin/sh", "-c", WIPE, "sh", *arguments]
+
+
+def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
+    """Return where the old data is kept, in our Pods or in a container that has the data in `directory`.
+
+    That is beside the data directory, because some images take any file in it for data. Only if the data directory is
+    the root of the volume, it is inside.
+    """
+    directory = directory or data_directory(target)
+    parent = directory if target.data_path == "." else posixpath.dirname(directory)
+    return posixpath.join(parent, f"{OLD_DATA}{target.member_id}")
+
+
+def old_data_on_volume(target: ReplacementTarget) -> str:
+    """Return the same place for people: a path below the root of the volume, and the claim."""
+    return f"{posixpath.relpath(old_data_directory(target), DATA)} on {target.claim}"
+
+
+def why_not_wiped(answer: CommandResult) -> str:
+    """Return why the script has refused or failed, in the words of the tool that said it."""
+    said = "; ".join(answer.stderr.strip().splitlines())[:600]
+    printable = "".join(character if character.isprintable() else "?" for character in said)
+    if answer.exit_code == TOOL_IS_MISSING:
+        return f"the image has no {printable}"
+    if answer.exit_code in REFUSALS:
+        return ": ".join(filter(None, [REFUSALS[answer.exit_code], printable]))
+    return printable or f"exit code {answer.exit_code}"

@@ -1,0 +1,1 @@
+"""Reads a StatefulSet: which product it belongs to, and how its etcd is configured; pure."""

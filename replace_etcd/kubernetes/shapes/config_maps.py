@@ -1,0 +1,200 @@
+"""The ConfigMaps from which etcd's container takes options, and the container as they make it start.
+
+It takes variables by `envFrom` and `configMapKeyRef`, and all its options from a file that `--config-file` names in a
+volume: etcd ignores every other flag and variable then. Options are read from a copy of the container's spec, whose
+`env` has all of them. Such a copy is only for reading: its indices are not those of the template.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+import yaml
+
+from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
+from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
+
+CONFIG_FILE = "config-file"
+ORIGIN = "origin"
+_OPTIONS = re.compile(r"(?<!\S)--?[a-z][\w-]*(?:=\S*|\s+(?!-)\S+)?")
+_SECURITY = {"client-transport-security": "", "peer-transport-security": "peer-"}
+_NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
+
+
+@dataclass(frozen=True)
+class Origin:
+    """Where a variable comes from: the pointer to the ConfigMap's name in the template, the name, and the key."""
+
+    pointer: str
+    config_map: str
+    key: str
+    is_file: bool = False
+
+    def __str__(self) -> str:
+        return f"key {self.key} of ConfigMap {self.config_map}"
+
+
+@dataclass
+class ConfigMaps:
+    """What was read, by name, and why others were not; `first_pod` is the one whose config file stands for all."""
+
+    found: dict[str, Object] = field(default_factory=dict)
+    unread: dict[str, str] = field(default_factory=dict)
+    forbidden: set[str] = field(default_factory=set)
+    first_pod: str = ""
+
+    def data(self, name: str) -> Mapping[str, str] | None:
+        """Return what is in a ConfigMap; None if it was not read."""
+        found = self.found.get(name)
+        return None if found is None else found.get("data") or {}
+
+    async def read(self, cluster: AdminCluster, namespace: str, names: Iterable[str]) -> None:
+        """Read those that are not known yet."""
+        for name in names:
+            if name in self.found or name in self.unread:
+                continue
+            try:
+                found = await cluster.get(CONFIG_MAP, name, namespace)
+            except Forbidden:
+                self.forbidden.add(name)
+                self.unread[name] = f"ConfigMap {name} may not be read"
+                continue
+            if found is None:
+                self.unread[name] = f"there is no ConfigMap {name}"
+            else:
+                self.found[name] = found
+
+
+async def read_config_maps(
+    cluster: AdminCluster, namespace: str, specs: Iterable[Object], container: str, *, first_pod: str
+) -> ConfigMaps:
+    """Read the ConfigMaps that the container names in the specs of a template and its pods."""
+    config_maps = ConfigMaps(first_pod=first_pod)
+    for spec in specs:
+        if not any(each["name"] == container for each in spec["containers"]):
+            continue
+        await config_maps.read(cluster, namespace, names_in(spec, container, volumes=False))
+        started = as_started(spec, container, config_maps)
+        if option(started["containers"][container_index(started, container)], CONFIG_FILE):
+            await config_maps.read(cluster, namespace, names_in(spec, container))
+    return config_maps
+
+
+def names_in(spec: Object, container: str, *, volumes: bool = True) -> list[str]:
+    """Return the names of the ConfigMaps that a container uses, in a template or a pod."""
+    part = spec["containers"][container_index(spec, container)]
+    sources = [source.get("configMapRef") for source in part.get("envFrom") or []]
+    sources += [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in part.get("env") or []]
+    if volumes:
+        mounted = {mount["name"] for mount in part.get("volumeMounts") or []}
+        sources += [each.get("configMap") for each in spec.get("volumes") or [] if each["name"] in mounted]
+    return list(dict.fromkeys(source["name"] for source in sources if source))
+
+
+def as_started(spec: Object, name: str, config_maps: ConfigMaps, pod: str = "") -> Object:
+    """Return the spec of a template, or of a `pod`, whose container has every known option in its `env`."""
+    index = container_index(spec, name)
+    container = _with_variables(spec["containers"][index], index, config_maps)
+    if path := option(container, CONFIG_FILE):
+        container = _with_config_file(spec, container, path, config_maps, pod)
+    return {**spec, "containers": [*spec["containers"][:index], container, *spec["containers"][index + 1 :]]}
+
+
+def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> Object:
+    """`env` overrides `envFrom`, and of that the last source counts; one that was not read may have any variable."""
+    base = f"/spec/template/spec/containers/{index}"
+    variables: dict[str, Object] = {}
+    unread = []
+    for position, source in enumerate(container.get("envFrom") or []):
+        reference = source.get("configMapRef") or {}
+        data = config_maps.data(reference.get("name", ""))
+        if data is None:
+            unread.append(source)
+            variables = {each: {**entry, ORIGIN: None} for each, entry in variables.items()}
+            continue
+        pointer = f"{base}/envFrom/{position}/configMapRef/name"
+        for key, value in data.items():
+            origin = Origin(pointer, reference["name"], key)
+            variable = source.get("prefix", "") + key
+            variables[variable] = {"name": variable, "value": value, ORIGIN: origin}
+    for position, entry in enumerate(container.get("env") or []):
+        reference = (entry.get("valueFrom") or {}).get("configMapKeyRef") or {}
+        of_key = (config_maps.data(reference.get("name", "")) or {}).get(reference.get("key", ""))
+        variables.pop(entry["name"], None)  # a variable may name only those before it
+        variables[entry["name"]] = entry
+        if of_key is not None:
+            pointer = f"{base}/env/{position}/valueFrom/configMapKeyRef/name"
+            origin = Origin(pointer, reference["name"], reference["key"])
+            variables[entry["name"]] = {"name": entry["name"], "value": of_key, ORIGIN: origin}
+    return {**container, "envFrom": unread, "env": list(variables.values())}
+
+
+def _with_config_file(
+    spec: Object, container: Object, path: str, config_maps: ConfigMaps, pod: str
+) -> Object:
+    """Replace every option by those of the file; the container stays as it is if that is in no known ConfigMap."""
+    of_pod = pod or config_maps.first_pod
+    found = _file(spec, container, expand(path, container, of_pod, ""), of_pod)
+    text = (config_maps.data(found.config_map) or {}).get(found.key) if found else None
+    if found is None or text is None:
+        return container
+    others = [
+        entry
+        for entry in container["env"]
+        if not entry["name"].startswith("ETCD_") or entry["name"] in ROOT_PASSWORD
+    ]
+    options = [
+        # What the file says of the first pod, it says of each one in its own file.
+        {
+            "name": name,
+            "value": value if pod or name == _NAMES_OF_ALL else value.replace(of_pod, "$(HOSTNAME)"),
+        }
+        for name, value in options_of(text).items()
+    ]
+    words: Object = {
+        part: [_OPTIONS.sub("", word) for word in container[part]]
+        for part in ("command", "args")
+        if part in container
+    }
+    return {**container, **words, "env": [*others, *({**each, ORIGIN: found} for each in options)]}
+
+
+def _file(spec: Object, container: Object, path: str, pod: str) -> Origin | None:
+    """Return the ConfigMap and the key of a file in the container; None if it is on another kind of volume."""
+    mounts = [
+        mount
+        for mount in container.get("volumeMounts") or []
+        if not posixpath.relpath(path, mount["mountPath"]).startswith("..")
+    ]
+    mount = max(mounts, key=lambda each: len(each["mountPath"]), default=None)
+    for position, volume in enumerate(spec.get("volumes") or []):
+        if mount is None or volume["name"] != mount["name"] or "configMap" not in volume:
+            continue
+        below = expand(mount.get("subPathExpr") or mount.get("subPath") or "", container, pod, "")
+        file = posixpath.normpath(posixpath.join(below, posixpath.relpath(path, mount["mountPath"])))
+        items = {item["path"]: item["key"] for item in volume["configMap"].get("items") or []}
+        pointer = f"/spec/template/spec/volumes/{position}/configMap/name"
+        return Origin(pointer, volume["configMap"]["name"], items.get(file, file), is_file=True)
+    return None
+
+
+def options_of(text: str) -> dict[str, str]:
+    """Return the options of a config file as variables; none if it is no YAML, with which etcd would not start."""
+    try:
+        found = yaml.safe_load(text)
+    except yaml.YAMLError:
+        return {}
+    return dict(_options(found, "")) if isinstance(found, dict) else {}
+
+
+def _options(found: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:
+    for name, value in found.items():
+        if name in _SECURITY and isinstance(value, dict):
+            yield from _options(value, _SECURITY[name])
+        elif value is not None:
+            variable = "ETCD_" + f"{prefix}{name}".upper().replace("-", "_")
+            yield variable, str(value).lower() if isinstance(value, bool) else str(value)

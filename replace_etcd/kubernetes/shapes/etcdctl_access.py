@@ -1,0 +1,177 @@
+"""How `etcdctl` reaches etcd inside of its container: the endpoint, and the files for TLS; pure.
+
+The settings come first. Everything that they leave open is taken from the container: from the variables `ETCDCTL_*`
+that somebody has set for `etcdctl`, from a probe that runs it, and from etcd's own flags.
+"""
+
+from collections.abc import Iterator
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models.plan import EtcdctlAccess
+from replace_etcd.settings import Settings
+
+POD = "{pod}"
+DOCUMENTED = {"cacert": "etcdCA.crt", "cert": "etcd.crt", "key": "etcd.key"}
+WITHOUT_TLS = dict.fromkeys(DOCUMENTED, "")
+OF_ETCD = {"cacert": "trusted-ca-file", "cert": "cert-file", "key": "key-file"}
+OF_PEERS = {name: f"peer-{flag}" for name, flag in OF_ETCD.items()}
+SETTINGS = {"cacert": "ca_file", "cert": "certificate_file", "key": "key_file"}
+VARIABLE = "ETCDCTL_"
+CREDENTIALS = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")  # no option of ours says the same, and they may be needed
+PASSWORD_FILE = "ETCD_ROOT_PASSWORD_FILE"  # noqa: S105 - the name of a variable
+ROOT_PASSWORD = ("ETCD_ROOT_PASSWORD", PASSWORD_FILE)
+TYPED = ("ENDPOINTS", "CACERT", "CERT", "KEY", "COMMAND_TIMEOUT", "DIAL_TIMEOUT", "WRITE_OUT")
+UNSPECIFIED = ("0.0.0.0", "::")  # noqa: S104 - addresses on which etcd listens
+LOOPBACK = ("127.0.0.1", "localhost", "::1")
+
+
+def documented_access(settings: Settings) -> EtcdctlAccess:
+    """Return the access that the vendor documents, with the settings."""
+    files = {
+        name: getattr(settings, SETTINGS[name]) or f"{settings.certificates_directory}/{file}"
+        for name, file in DOCUMENTED.items()
+    }
+    return EtcdctlAccess(endpoint=settings.client_endpoint, **files)
+
+
+def accesses(container: Object, settings: Settings, namespace: str) -> list[EtcdctlAccess]:
+    """Return every access that the container's spec suggests, the most likely first.
+
+    They differ in the endpoint, because a certificate may name `localhost` or the pod, and not 127.0.0.1; and in the
+    certificate, because etcd's own may be for servers only, while that for peers is for clients, too.
+    """
+    documented = documented_access(settings)
+    names = [each["name"] for each in credentials_of(container)]
+    logs_in_as_root = CREDENTIALS[0] not in names and any(name in ROOT_PASSWORD for name in names)
+    update: Object = {"clear": _variables(container), "logs_in_as_root": logs_in_as_root}
+    files: list[dict[str, str]] = [{}]
+    if "certificates_directory" not in settings.model_fields_set:
+        own = _files(container, settings, namespace)
+        files = [own, *_files_of_peers(container, own, namespace)]
+        if not own and _serves_without_tls(container, namespace):
+            files = [WITHOUT_TLS]
+    endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
+    if "client_endpoint" in settings.model_fields_set or not endpoints:
+        endpoints = [settings.client_endpoint]
+    return [
+        documented.model_copy(update={**update, **each, "endpoint": endpoint})
+        for each in files
+        for endpoint in endpoints
+    ]
+
+
+def without_env(access: EtcdctlAccess, container: Object) -> EtcdctlAccess:
+    """Return the access for an image that has no `env`; what `clear` still names then is in the way of `etcdctl`.
+
+    An option whose variable says the same need not be typed.
+    """
+    # The value is not seen here if it comes from elsewhere (`valueFrom`): it may be any.
+    values = {each["name"]: each.get("value") for each in container.get("env") or []}
+    typed = {VARIABLE + name: name.lower() for name in TYPED}
+    named = [name for name in access.clear if name in values and name in typed]
+    same = [name for name in named if values[name] and values[name] == getattr(access, typed[name], None)]
+    return access.model_copy(
+        update={
+            "clear": [name for name in named if name not in same],
+            "already_set": [typed[name] for name in same],
+        }
+    )
+
+
+def credentials_of(container: Object) -> list[Object]:
+    """Return the variables with which `etcdctl` logs in."""
+    return [each for each in container.get("env") or [] if each["name"] in (*CREDENTIALS, *ROOT_PASSWORD)]
+
+
+def password_file(container: Object) -> str:
+    """Return the file with root's password; empty if there is none."""
+    files = [each.get("value") for each in credentials_of(container) if each["name"] == PASSWORD_FILE]
+    return next(filter(None, files), "")
+
+
+def _files_of_peers(container: Object, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
+    """Return the certificate for peers where etcd's own is used and one CA signs both: it may be a client's, too."""
+    of_etcd, of_peers = (
+        {
+            name: expand(option(container, flag) or "", container, POD, namespace)
+            for name, flag in flags.items()
+        }
+        for flags in (OF_ETCD, OF_PEERS)
+    )
+    is_other = own.get("cert") == of_etcd["cert"] != of_peers["cert"]
+    usable = all(value and "$" not in value for value in of_peers.values())
+    return [own | of_peers] if is_other and usable and of_peers["cacert"] == of_etcd["cacert"] else []
+
+
+def _files(container: Object, settings: Settings, namespace: str) -> dict[str, str]:
+    """Return the files from the first source that has a certificate and its key, and the first that has a CA."""
+    sources = [
+        {
+            name: expand(value, container, POD, namespace)
+            for name, value in source.items()
+            if value and "$" not in expand(value, container, POD, namespace)
+        }
+        for source in _sources(container)
+    ]
+    found: dict[str, str] = {}
+    for source in sources:
+        if "cert" in source and "key" in source and "cert" not in found:
+            found |= {"cert": source["cert"], "key": source["key"]}
+        if "cacert" in source:
+            found.setdefault("cacert", source["cacert"])
+    return {name: file for name, file in found.items() if getattr(settings, SETTINGS[name]) is None}
+
+
+def _sources(container: Object) -> Iterator[dict[str, str | None]]:
+    values = {each["name"]: each.get("value") for each in container.get("env") or []}
+    yield {name: values.get(VARIABLE + name.upper()) for name in DOCUMENTED}
+    for probe in _probes(container):
+        yield {name: option(probe, name) for name in DOCUMENTED}
+    yield {name: option(container, flag) for name, flag in OF_ETCD.items()}
+
+
+def _probes(container: Object) -> list[Object]:
+    """Return the probes that run `etcdctl`, as containers with a command."""
+    commands = [
+        ((container.get(f"{kind}Probe") or {}).get("exec") or {}).get("command") or []
+        for kind in ("readiness", "liveness", "startup")
+    ]
+    return [{"command": command} for command in commands if "etcdctl" in " ".join(command)]
+
+
+def _endpoints(container: Object, namespace: str) -> Iterator[str]:
+    """Yield the URLs of the container's own member: those that it listens on, then those that it advertises."""
+    listens = _urls(container, "listen-client-urls", namespace)
+    for host in LOOPBACK[:2]:
+        for url in listens:
+            parts = urlsplit(url)
+            if parts.hostname in (*UNSPECIFIED, *LOOPBACK):
+                yield f"{parts.scheme}://{host}:{parts.port or 2379}"
+    if option(
+        container, "listen-client-urls"
+    ):  # a name without the pod's may be that of all members together
+        yield from (url for url in _urls(container, "advertise-client-urls", namespace) if POD in url)
+
+
+def _serves_without_tls(container: Object, namespace: str) -> bool:
+    urls = [
+        url
+        for name in ("listen-client-urls", "advertise-client-urls")
+        for url in _urls(container, name, namespace)
+    ]
+    return bool(urls) and all(url.startswith("http://") for url in urls)
+
+
+def _urls(container: Object, name: str, namespace: str) -> list[str]:
+    text = expand(option(container, name) or "", container, POD, namespace)
+    return [url for url in text.split(",") if url.startswith("http") and "$" not in url]
+
+
+def _variables(container: Object) -> list[str]:
+    """Return the variables to clear; what comes from a ConfigMap or a Secret as a whole is not seen here."""
+    named = [each["name"] for each in container.get("env") or [] if each["name"].startswith(VARIABLE)]
+    if container.get("envFrom"):
+        named += [VARIABLE + name for name in TYPED]
+    return [name for name in dict.fromkeys(named) if name not in CREDENTIALS]

@@ -1,0 +1,137 @@
+"""The flag `--initial-cluster-state` in a ConfigMap, which is edited in a copy; pure.
+
+The ConfigMap itself never changes: a survivor that restarts reads it, and so may others. The template names it by a
+string, and that is what the edit replaces, by the name of a copy with `existing`. So each pod says in its own spec
+which of the two it started with.
+"""
+
+import re
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.config_maps import (
+    ORIGIN,
+    ConfigMaps,
+    Origin,
+    as_started,
+    names_in,
+    options_of,
+)
+from replace_etcd.kubernetes.shapes.pod_template import (
+    VARIABLE,
+    FlagNotSet,
+    NotFound,
+    container_index,
+    find_flag,
+    read_pointer,
+)
+from replace_etcd.models.plan import FlagPlace, ReplacementTarget
+from replace_etcd.settings import Settings
+
+COPY_OF = "replace-etcd/copy-of"
+_STATES = ("new", "existing")
+
+
+class WrongConfigMap(NotFound):
+    """A ConfigMap has to be corrected first; `config_map` is its name."""
+
+    def __init__(self, message: str, config_map: str) -> None:
+        super().__init__(message)
+        self.config_map = config_map
+
+
+_IN_FILE = re.compile(r"""(?<![\w-])(initial-cluster-state["']?\s*:\s*["']?)new(?![\w-])""")
+
+
+def copy_name(settings: Settings) -> str:
+    """Return the name of the copy: one for each user cluster, as the record, so that rights can name it."""
+    return f"{settings.record}-options"
+
+
+def is_in_config_map(flag: FlagPlace) -> bool:
+    """Whether the text of the flag in the template is the name of a ConfigMap."""
+    return bool(flag.config_map_key)
+
+
+def needs_copy(target: ReplacementTarget) -> bool:
+    """Whether the replacement edits a ConfigMap, and so needs its copy."""
+    return is_in_config_map(target.flag) and target.flag.original != target.flag.existing
+
+
+def copied_from(config_map: Object | None) -> str:
+    """Return the name of the ConfigMap of which this one is a copy of ours; empty if it is none."""
+    annotations = ((config_map or {}).get("metadata") or {}).get("annotations") or {}
+    return str(annotations.get(COPY_OF, ""))
+
+
+def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, copy: str) -> FlagPlace:
+    """Return the place of the flag, in the template or in a ConfigMap that it names."""
+    started = as_started(spec, container, config_maps)
+    part = started["containers"][container_index(started, container)]
+    entry: Object = next((each for each in part["env"] if each["name"] == VARIABLE), {})
+    if isinstance(origin := entry.get(ORIGIN), Origin) and entry["value"] not in _STATES:
+        wrong = f"{origin} has {entry['value']!r} as the initial cluster state"
+        raise WrongConfigMap(wrong, origin.config_map)
+    try:
+        place = find_flag(started, container)
+    except NotFound as error:
+        files = [each[ORIGIN] for each in part["env"] if getattr(each.get(ORIGIN), "is_file", False)]
+        if files:
+            raise WrongConfigMap(
+                f"{files[0]} does not set initial-cluster-state", files[0].config_map
+            ) from error
+        reasons = [str(error), *config_maps.unread.values(), *_missing_keys(part, config_maps)]
+        raise type(error)("; ".join(reasons)) from error
+    found = read_pointer({"spec": {"template": {"spec": started}}}, place.pointer.removesuffix("/value"))
+    origin = found.get(ORIGIN) if isinstance(found, dict) else None
+    if isinstance(found, dict) and ORIGIN in found and origin is None:
+        raise FlagNotSet(
+            f"{', '.join(_names(part['envFrom']))} was not read, and may set {found['name']} again"
+        )
+    if not isinstance(origin, Origin):
+        return find_flag(spec, container)
+    return _place(origin, config_maps, copy if place.original == "new" else origin.config_map)
+
+
+def _missing_keys(container: Object, config_maps: ConfigMaps) -> list[str]:
+    references = [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in container["env"]]
+    return [
+        f"ConfigMap {each['name']} has no key {each['key']}"
+        for each in references
+        if each and config_maps.data(each["name"]) is not None
+    ]
+
+
+def _names(sources: list[Object]) -> list[str]:
+    """Name the sources of variables that were not read."""
+    kinds = {"configMapRef": "ConfigMap", "secretRef": "Secret"}
+    return [f"{kinds[kind]} {source[kind]['name']}" for source in sources for kind in kinds if kind in source]
+
+
+def _place(origin: Origin, config_maps: ConfigMaps, existing: str) -> FlagPlace:
+    text = (config_maps.data(origin.config_map) or {})[origin.key]
+    if origin.is_file and options_of(_file_with_existing(text)).get(VARIABLE) != "existing":
+        wrong = f"initial-cluster-state in {origin} is not written out as `new`"
+        raise WrongConfigMap(wrong, origin.config_map)
+    return FlagPlace(pointer=f"{origin.pointer}#{origin.key}", original=origin.config_map, existing=existing)
+
+
+def flag_in_config_map_of(pod: Object, container: str, flag: FlagPlace) -> str | None:
+    """Return which of the two ConfigMaps a pod has started with; no other pod names the copy."""
+    try:
+        names = names_in(pod["spec"], container)
+    except NotFound:
+        return None
+    return next((name for name in (flag.existing, flag.original) if name in names), None)
+
+
+def with_existing(data: dict[str, str], flag: FlagPlace) -> dict[str, str]:
+    """Return the data of a ConfigMap with `existing`."""
+    return {
+        key: "existing" if key == flag.config_map_key and text in _STATES else _file_with_existing(text)
+        for key, text in data.items()
+    }
+
+
+def _file_with_existing(text: str) -> str:
+    """Edit a config file; where each pod has its own, all of them are in the ConfigMap."""
+    return _IN_FILE.sub(r"\1existing", text)

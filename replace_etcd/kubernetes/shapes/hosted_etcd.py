@@ -1,0 +1,239 @@
+"""Reads a StatefulSet, and returns one model of the etcd in it; pure.
+
+Everything comes from the manifest: no name of a StatefulSet, container or path is assumed.
+"""
+
+import posixpath
+import re
+from collections.abc import Callable
+from dataclasses import replace
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
+from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
+from replace_etcd.kubernetes.shapes.known_shapes import (
+    KUBECEPTION,
+    KnownShape,
+    data_directory,
+    recognise,
+    why_not_adding,
+)
+from replace_etcd.kubernetes.shapes.pod_template import (
+    FlagNotSet,
+    NotFound,
+    arguments,
+    container_index,
+    etcd_container,
+    expand,
+    option,
+)
+from replace_etcd.models.discovery import POD, Certificates, DataDirectory, HostedEtcd, JoinMethod
+
+ONLY_ETCD_HAS = ("initial-cluster-state", "initial-advertise-peer-urls", "listen-peer-urls")
+NAMES = ("etcd", "kube-etcd")
+FEWEST = 3
+_FLAG = re.compile(r"(?:^|\s)--?(?:name|data-dir|cert-file|(?:initial|listen|advertise)-[a-z-]+)(?=[=\s]|$)")
+
+
+def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> HostedEtcd | None:
+    """Return the etcd of a StatefulSet; None if none of its containers runs one.
+
+    Without the ConfigMaps that it names, what they say of it is not known.
+    """
+    in_template = _etcd_container(stateful_set["spec"]["template"]["spec"]["containers"])
+    if in_template is None:
+        return None
+    config_maps = config_maps or ConfigMaps()
+    as_written, stateful_set = stateful_set, _as_started(stateful_set, in_template["name"], config_maps)
+    spec = stateful_set["spec"]["template"]["spec"]
+    container = spec["containers"][container_index(spec, in_template["name"])]
+    metadata, replicas = stateful_set["metadata"], stateful_set["spec"].get("replicas", 1)
+    namespace = metadata["namespace"]
+    shape, evidence = recognise(stateful_set, container)
+    if shape.join_method is JoinMethod.IMAGE and (lacking := why_not_adding(stateful_set, container)):
+        shape, evidence = _without_adding(shape), [*evidence, f"but {lacking}"]
+    data, no_data = _data(stateful_set, container)
+    return HostedEtcd(
+        namespace=namespace,
+        name=metadata["name"],
+        replicas=replicas,
+        container=container["name"],
+        flags_from=_flags_from(in_template),
+        client_certificates=_certificates(container, namespace, ""),
+        peer_certificates=_certificates(container, namespace, "peer-"),
+        client_urls=_listed(container, namespace, "advertise-client-urls"),
+        peer_urls=_peer_urls(container, namespace, metadata["name"]),
+        data=data,
+        recognised_as=shape.name,
+        evidence=evidence,
+        join_method=shape.join_method,
+        own_way=shape.own_way,
+        is_reconciled=shape.is_reconciled,
+        why_not=_others_replace_it(shape)
+        or too_few(replicas)
+        or _no_flag(as_written, in_template["name"], shape, config_maps)
+        or no_data,
+    )
+
+
+def _without_adding(shape: KnownShape) -> KnownShape:
+    """Return the shape whose image does not add members: replace-etcd does, unless a controller would undo its edit."""
+    if shape.is_reconciled:
+        own_way = (
+            "turn its launcher on, or replace the member by hand: its controller undoes edits of the template"
+        )
+        return replace(shape, join_method=JoinMethod.OPERATOR, own_way=own_way)
+    return replace(shape, join_method=JoinMethod.ADDED)
+
+
+def _as_started(stateful_set: Object, container: str, config_maps: ConfigMaps) -> Object:
+    spec, template = stateful_set["spec"], stateful_set["spec"]["template"]
+    started = as_started(template["spec"], container, config_maps)
+    return {**stateful_set, "spec": {**spec, "template": {**template, "spec": started}}}
+
+
+def _etcd_container(containers: list[Object]) -> Object | None:
+    """Return the container with flags that only etcd has, else the one whose program or whose name is etcd.
+
+    The name comes last: an image's own entrypoint or a launcher may start etcd with flags that the template lacks.
+    """
+    signs: list[Callable[[Object], bool]] = [
+        lambda one: any(option(one, name) for name in ONLY_ETCD_HAS),
+        lambda one: posixpath.basename((arguments(one) or [""])[0]) == "etcd",
+        lambda one: one["name"] in NAMES,
+    ]
+    return next((one for sign in signs for one in containers if sign(one)), None)
+
+
+def container_name(stateful_set: Object, preferred: str) -> str:
+    """Return the preferred container if there is one, else the one with the flag, else the one that runs etcd."""
+    spec = stateful_set["spec"]["template"]["spec"]
+    try:
+        return etcd_container(spec, preferred)
+    except FlagNotSet:
+        found = _etcd_container(spec["containers"])
+        if found is None:
+            raise
+        return str(found["name"])
+
+
+def is_of_runbook(stateful_set: Object, usual_name: str) -> bool:
+    """Whether the vendor's runbook is about it: also where the settings name it, and it is no other known product's."""
+    etcd = read_etcd(stateful_set) if stateful_set else None
+    if etcd is None or not etcd.recognised_as:
+        return not stateful_set or bool(stateful_set["metadata"]["name"] == usual_name)
+    return etcd.recognised_as == KUBECEPTION
+
+
+def is_etcd_pod(pod: Object, name: str) -> bool:
+    """Whether the pod is a member: of a StatefulSet with this name, or of another one that runs etcd."""
+    if re.fullmatch(rf"{re.escape(name)}-\d+", pod["metadata"]["name"]):
+        return True
+    owners = pod["metadata"].get("ownerReferences") or []
+    in_stateful_set = any(owner["kind"] == "StatefulSet" and owner.get("controller") for owner in owners)
+    return in_stateful_set and _etcd_container(pod["spec"].get("containers") or []) is not None
+
+
+def _flags_from(container: Object) -> list[str]:
+    """Return every source of etcd's flags that the template names."""
+    found = []
+    for field in ("command", "args"):
+        words = [word for word in container.get(field) or [] if _FLAG.search(word)]
+        if words:
+            found.append(f"a script in {field}" if any(" " in word.strip() for word in words) else field)
+    if any(variable["name"].startswith("ETCD_") for variable in container.get("env") or []):
+        found.append("variables")
+    for source in container.get("envFrom") or []:
+        for kind in ("configMap", "secret"):
+            if reference := source.get(f"{kind}Ref"):
+                found.append(f"{kind[0].upper()}{kind[1:]} {reference['name']}")
+    if file := option(container, "config-file"):
+        found.append(f"config file {file}")
+    return found
+
+
+def _value(container: Object, namespace: str, name: str) -> str:
+    return expand(option(container, name) or "", container, POD, namespace)
+
+
+def _listed(container: Object, namespace: str, name: str) -> list[str]:
+    return [each for each in _value(container, namespace, name).split(",") if each]
+
+
+def _certificates(container: Object, namespace: str, prefix: str) -> Certificates:
+    return Certificates(
+        certificate=_value(container, namespace, f"{prefix}cert-file"),
+        key=_value(container, namespace, f"{prefix}key-file"),
+        ca=_value(container, namespace, f"{prefix}trusted-ca-file"),
+    )
+
+
+def _peer_urls(container: Object, namespace: str, name: str) -> list[str]:
+    """Return what a member advertises; without that flag, what the initial cluster says of the first one."""
+    if own := _listed(container, namespace, "initial-advertise-peer-urls"):
+        return own
+    first = f"{name}-0"
+    members = [one.partition("=") for one in _listed(container, namespace, "initial-cluster")]
+    return [url.replace(first, POD) for member, _, url in members if first in (member, _host(url))]
+
+
+def _host(url: str) -> str:
+    return url.partition("://")[2].partition(".")[0]
+
+
+def _data(stateful_set: Object, container: Object) -> tuple[DataDirectory | None, str]:
+    """Return where the data is, or the reason why it is not known to be on a claim."""
+    templates = [each["metadata"]["name"] for each in stateful_set["spec"].get("volumeClaimTemplates") or []]
+    pod, why = _pod(stateful_set, templates), "the data is on no claim of the StatefulSet"
+    namespace = stateful_set["metadata"]["namespace"]
+    for template in templates:
+        try:
+            below = data_path(pod, container["name"], f"{template}-{POD}")
+            log_path(pod, container["name"], f"{template}-{POD}")
+        except LogElsewhere as error:
+            return None, str(error)
+        except NotFound as error:
+            why = str(error)
+            continue
+        path = expand(data_directory(container) or "", container, POD, namespace)
+        mount = next(
+            mount["mountPath"]
+            for mount in container["volumeMounts"]
+            if mount["name"] == template and not posixpath.relpath(path, mount["mountPath"]).startswith("..")
+        )
+        return DataDirectory(path=path, claim_template=template, mount=mount, path_on_volume=below), ""
+    return None, why
+
+
+def _pod(stateful_set: Object, claim_templates: list[str]) -> Object:
+    """Return a pod as the StatefulSet's controller makes it: with a volume for each claim template."""
+    spec = stateful_set["spec"]["template"]["spec"]
+    claims = [
+        {"name": name, "persistentVolumeClaim": {"claimName": f"{name}-{POD}"}} for name in claim_templates
+    ]
+    others = [volume for volume in spec.get("volumes") or [] if volume["name"] not in claim_templates]
+    metadata = {"name": POD, "namespace": stateful_set["metadata"]["namespace"]}
+    return {"metadata": metadata, "spec": {**spec, "volumes": [*claims, *others]}}
+
+
+def _others_replace_it(shape: KnownShape) -> str:
+    return f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
+
+
+def too_few(replicas: int) -> str:
+    """Return why no member of so few can be replaced; empty if one can."""
+    if replicas >= FEWEST:
+        return ""
+    members = "member" if replicas == 1 else "members"
+    return f"it has {replicas} {members}: without the failed one, no majority is left to add another"
+
+
+def _no_flag(stateful_set: Object, container: str, shape: KnownShape, config_maps: ConfigMaps) -> str:
+    if shape.join_method is JoinMethod.IMAGE:
+        return ""
+    try:
+        find_flag_anywhere(stateful_set["spec"]["template"]["spec"], container, config_maps, "")
+    except NotFound as error:
+        return str(error)
+    return ""

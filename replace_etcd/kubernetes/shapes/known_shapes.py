@@ -1,0 +1,191 @@
+"""The products that are known to run etcd in a StatefulSet, by what their manifests have and no other's; pure.
+
+Only this module knows their names, and the commands that start a lab of such a shape. It decides whose members
+replace-etcd must leave alone, because something else would replace them at the same time, and whose new members add
+themselves.
+
+Three images add a new member by themselves. A replacement leaves that to them where the template shows that they will:
+
+- bitnami/etcd: its entrypoint adds a pod without data, but takes the cluster for new while a listed member does not
+  answer. Its charts before 2025 set ETCD_INITIAL_CLUSTER_STATE, and with `new` the entrypoint adds nobody.
+- k0smotron: an init container adds a pod without data, after it has removed the member of its name. Its controller
+  applies an empty updateStrategy.
+- Kubermatic: the launcher that starts etcd adds a pod that is not listed, and empties its directory before. Every 30 s
+  the leader's launcher also removes dead members, but only those whose pod is beyond the replicas.
+
+None acts for another pod of the StatefulSet. So there is no race if the old member is removed, and its directory
+emptied, while the pod has no node. Only then the pod may start.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, arguments, option, without_comments
+from replace_etcd.models.discovery import JoinMethod
+
+KUBECEPTION = "kubeception"
+BITNAMI = "bitnami/etcd"
+SCRIPTS = "/opt/bitnami/scripts"
+ENTRYPOINT = (f"{SCRIPTS}/libetcd.sh", f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/healthcheck.sh")
+ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
+"""A log line of Milvus' build of these scripts, the only one that starts a member which somebody else has added."""
+LONGEST = 80
+
+
+@dataclass(frozen=True)
+class KnownShape:
+    """A product, the signs of it, of which one is enough, and how it replaces a member."""
+
+    name: str
+    join_method: JoinMethod = JoinMethod.ADDED
+    own_way: str = ""
+    """How its members are replaced without replace-etcd, which then leaves them alone."""
+    is_reconciled: bool = False
+    """Whether its controller writes StatefulSet and PodDisruptionBudget again within seconds, whoever changes them."""
+    data_directory: str = ""
+    """Where its command has the data, which no flag in the template says."""
+    owner: str = ""
+    """API group of the object that owns the StatefulSet."""
+    label: tuple[str, str] = ("", "")
+    init_container: str = ""
+    command: str = ""
+    """A part of a path in the command line of etcd's container."""
+    variable: str = ""
+    called: str = ""
+    """Name of the StatefulSet or of etcd's container."""
+    client_secret: str = ""
+    """The Secret with root's certificate, which no etcd pod mounts; `{stateful_set}` is the StatefulSet's name."""
+
+
+SHAPES = (
+    KnownShape(
+        "HyperShift",
+        JoinMethod.OPERATOR,
+        "delete the pod and its claim: an init container removes the old member and adds the new one",
+        owner="hypershift.openshift.io",
+        label=("hypershift.openshift.io/managed-by", "control-plane-operator"),
+        init_container="reset-member",
+    ),
+    KnownShape(
+        "Gardener's etcd-druid",
+        JoinMethod.OPERATOR,
+        "leave it to the sidecar backup-restore: it removes the member, wipes invalid data and adds the new one",
+        owner="druid.gardener.cloud",
+        label=("app.kubernetes.io/managed-by", "etcd-druid"),
+    ),
+    KnownShape(
+        "Cozystack's etcd-operator",
+        JoinMethod.OPERATOR,
+        "replace the member by hand: this operator only replaces members from 0.5 on, which has no StatefulSets",
+        owner="etcd.aenix.io",
+    ),
+    KnownShape(
+        "k0smotron",
+        JoinMethod.IMAGE,
+        owner="k0smotron.io",
+        label=("app", "k0smotron"),
+    ),
+    KnownShape(
+        "Kubermatic's etcd-launcher",
+        JoinMethod.IMAGE,
+        is_reconciled=True,
+        data_directory="/var/run/etcd/pod_$(POD_NAME)",
+        init_container="etcd-launcher-init",
+        command="/etcd-launcher",
+    ),
+    KnownShape(
+        BITNAMI,
+        JoinMethod.IMAGE,
+        variable="ETCD_ON_K8S",
+    ),
+    KnownShape(
+        "Kamaji",
+        label=("app.kubernetes.io/name", "kamaji-etcd"),
+        client_secret="{stateful_set}-root-client-certs",  # noqa: S106 - the name of a Secret
+    ),
+    KnownShape("vcluster", label=("app", "vcluster-etcd")),
+    KnownShape("kcp", label=("app.kubernetes.io/name", "kcp")),
+    KnownShape("Karmada", command="/karmada", variable="KARMADA_ETCD_NAME"),
+    KnownShape(KUBECEPTION, called="kube-etcd"),
+)
+
+
+def recognise(stateful_set: Object, container: Object) -> tuple[KnownShape, list[str]]:
+    """Return the first shape of which there is a sign, with all signs; one without a name if there is none."""
+    for shape in SHAPES:
+        if signs := list(_signs(shape, stateful_set, container)):
+            return shape, signs
+    return KnownShape(""), []
+
+
+def why_not_adding(stateful_set: Object, container: Object) -> str:
+    """Return why the template of a product with `JoinMethod.IMAGE` would not add the new member; empty if it would."""
+    shape, _ = recognise(stateful_set, container)
+    if shape.name == BITNAMI:
+        return _why_bitnami_does_not_add(container)
+    if shape.command:
+        return "" if _command(shape, container) else f"its command does not run {shape.command}"
+    init_containers = stateful_set["spec"]["template"]["spec"].get("initContainers") or []
+    scripts = [without_comments(word) for each in init_containers for word in arguments(each)]
+    return "" if re.search(r"\bmember\s+add\b", " ".join(scripts)) else "no init container runs `member add`"
+
+
+def expects_entrypoint(stateful_set: Object, container: Object) -> bool:
+    """Whether the template is written for the scripts in `ENTRYPOINT`, and lets them run."""
+    return recognise(stateful_set, container)[0].name == BITNAMI and _keeps_entrypoint(container)
+
+
+def _keeps_entrypoint(container: Object) -> bool:
+    return not container.get("command") or SCRIPTS in " ".join(arguments(container))
+
+
+def _why_bitnami_does_not_add(container: Object) -> str:
+    variables = {entry["name"]: entry for entry in container.get("env") or []}
+    if not _keeps_entrypoint(container):
+        return "its command replaces the image's entrypoint"
+    if variables["ETCD_ON_K8S"].get("value", "yes").lower() not in ("yes", "true", "1"):
+        return "ETCD_ON_K8S is off"
+    if VARIABLE in variables and variables[VARIABLE].get("value") != "existing":
+        return f"{VARIABLE} is not `existing` in the template"
+    return ""
+
+
+def data_directory(container: Object) -> str | None:
+    """Return the data directory of etcd's container: its flag, or where the command of a known product has it."""
+    launchers = [shape for shape in SHAPES if shape.data_directory and _command(shape, container)]
+    return option(container, "data-dir") or next((shape.data_directory for shape in launchers), None)
+
+
+def _signs(shape: KnownShape, stateful_set: Object, container: Object) -> Iterator[str]:
+    metadata, template = stateful_set["metadata"], stateful_set["spec"]["template"]
+    for owner in metadata.get("ownerReferences") or []:
+        if shape.owner and owner["apiVersion"].partition("/")[0] == shape.owner:
+            yield f"owner {owner['kind']} {owner['name']} ({shape.owner})"
+    key, value = shape.label
+    if key and value in (_labels(metadata).get(key), _labels(template.get("metadata") or {}).get(key)):
+        yield f"label {key}: {value}"
+    if shape.init_container in _names(template["spec"].get("initContainers")):
+        yield f"init container {shape.init_container}"
+    if command := _command(shape, container):
+        yield f"command {command[:LONGEST]}"
+    if shape.variable in _names(container.get("env")):
+        yield f"variable {shape.variable}"
+    if shape.called in (metadata["name"], container["name"]):
+        yield f"name {shape.called}"
+
+
+def _command(shape: KnownShape, container: Object) -> str:
+    if not shape.command:
+        return ""
+    in_a_path = re.compile(rf"(?<!/){re.escape(shape.command)}")
+    return next(filter(in_a_path.search, " ".join(arguments(container)).split()), "")
+
+
+def _labels(metadata: Object) -> Object:
+    return metadata.get("labels") or {}
+
+
+def _names(items: list[Object] | None) -> list[str]:
+    return [item["name"] for item in items or []]

@@ -1,0 +1,242 @@
+"""The flag `--initial-cluster-state` in a pod template; pure.
+
+It may be in `args` or `command`, as one token or two, inside a shell script, in the variable
+`ETCD_INITIAL_CLUSTER_STATE` of the container or the script, or in a variable that the command line names. etcd does not
+start with a flag and its variable (`replace_etcd.preflight.stateful_set.etcd_start`), and reads neither with `--config-file`. Unless
+there is exactly one such place, the template is refused: after an edit that etcd does not read, the new member would
+start with `new`.
+"""
+
+import copy
+import hashlib
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from replace_etcd.cluster import Object
+from replace_etcd.models.plan import FlagPlace
+
+FLAG = "--initial-cluster-state"
+VARIABLE = "ETCD_INITIAL_CLUSTER_STATE"
+_STATES = ("new", "existing")
+_MENTION = re.compile(rf"(?<![\w-])--?initial-cluster-state(?![\w-])|(?<![\w$]){VARIABLE}(?==)")
+_GIVES = rf"(?:--?initial-cluster-state(?:=|\s+)|{VARIABLE}=)[\"']?"
+_LITERAL = re.compile(rf"(?P<head>{_GIVES})(?P<value>new|existing)(?![\w-])")
+_BY_NAME = re.compile(rf"{_GIVES}\$[({{]?(?P<name>\w+)")
+_COMMENT = re.compile(r"(?:^|(?<=\s))#.*", re.MULTILINE)
+_REFERENCE = re.compile(r"\$(?:\((\w+)\)|\{(\w+)\}|(\w+))")
+
+
+class NotFound(ValueError):
+    """The pod template lacks something that the replacement needs; the message says what."""
+
+
+class FlagNotSet(NotFound):
+    """The flag is not in the template: it may come from a ConfigMap or Secret, or be left out."""
+
+
+def container_index(pod_spec: Object, name: str) -> int:
+    """Return the index of the container in the pod."""
+    names = [container["name"] for container in pod_spec["containers"]]
+    if name not in names:
+        raise NotFound(f"the pod template has no container {name!r}, only {', '.join(names)}")
+    return names.index(name)
+
+
+def etcd_container(pod_spec: Object, preferred: str) -> str:
+    """Return the preferred container if there is one, otherwise the only one with the flag."""
+    names = [container["name"] for container in pod_spec["containers"]]
+    if preferred in names:
+        return preferred
+    with_flag = [container["name"] for container in pod_spec["containers"] if _has_flag(container)]
+    if len(with_flag) != 1:
+        raise (NotFound if with_flag else FlagNotSet)(
+            f"the pod template has no container {preferred!r}, only {', '.join(names)},"
+            f" of which {', '.join(with_flag) or 'none'} has {FLAG}"
+        )
+    return str(with_flag[0])
+
+
+def _has_flag(container: Object) -> bool:
+    in_variable = any(variable["name"] == VARIABLE for variable in container.get("env") or [])
+    return in_variable or any(_mentions(token) for token in arguments(container))
+
+
+def find_flag(template_spec: Object, container: str) -> FlagPlace:
+    """Return the flag's JSON pointer below the StatefulSet, with its text now and with `existing`."""
+    index = container_index(template_spec, container)
+    part = template_spec["containers"][index]
+    if file := option(part, "config-file"):
+        raise NotFound(
+            f"container {container} has --config-file {file}, with which etcd ignores flags and variables"
+        )
+    base = f"/spec/template/spec/containers/{index}"
+    places = list(_in_command_line(part, base)) or _in_variable(part, base, VARIABLE)
+    if not places:
+        raise FlagNotSet(
+            f"container {container} has {FLAG} neither in args or command nor as {VARIABLE}{_not_searched(part)}"
+        )
+    if len(places) > 1:
+        found = [place.pointer for place in places]
+        raise NotFound(f"container {container} has {FLAG} in {len(places)} places: {found}")
+    return places[0]
+
+
+def nothing_to_edit(template_spec: Object, container: str) -> FlagPlace:
+    """Return what stands for the flag where the image decides how etcd starts: the name of its container.
+
+    Each edit of it changes nothing, as with a flag that is `existing` anyway.
+    """
+    pointer = f"/spec/template/spec/containers/{container_index(template_spec, container)}/name"
+    return FlagPlace(pointer=pointer, original=container, existing=container)
+
+
+def _in_command_line(container: Object, base: str) -> Iterator[FlagPlace]:
+    for field in ("command", "args"):
+        tokens: list[str] = container.get(field) or []
+        for position, token in enumerate(tokens):
+            for mention in _mentions(token):
+                after = tokens[position + 1] if position + 1 < len(tokens) else ""
+                if mention.end() == len(token) and after in _STATES:
+                    pointer = f"{base}/{field}/{position + 1}"
+                    yield FlagPlace(pointer=pointer, original=after, existing="existing")
+                elif literal := _LITERAL.match(token, mention.start()):
+                    existing = (
+                        token[: literal.start()] + literal["head"] + "existing" + token[literal.end() :]
+                    )
+                    yield FlagPlace(pointer=f"{base}/{field}/{position}", original=token, existing=existing)
+                else:
+                    text = token[mention.start() :] if mention.end() < len(token) else f"{token} {after}"
+                    yield from _in_named_variable(container, base, text)
+
+
+def without_comments(text: str) -> str:
+    """Return a shell script without its comments."""
+    return _COMMENT.sub("", text)
+
+
+def _mentions(token: str) -> list[re.Match[str]]:
+    """Find the flag in a token, except in comments of a shell script."""
+    return [
+        mention
+        for mention in _MENTION.finditer(token)
+        if not re.search(r"(^|\s)#", token[token.rfind("\n", 0, mention.start()) + 1 : mention.start()])
+    ]
+
+
+def _in_named_variable(container: Object, base: str, text: str) -> list[FlagPlace]:
+    """Find the variable that the command line names as the flag's value."""
+    shown = text.split("\n", maxsplit=1)[0][:80]
+    named = _BY_NAME.match(text)
+    places = _in_variable(container, base, named["name"]) if named else []
+    if not places:
+        raise NotFound(
+            f"the value of {FLAG} in {shown!r} is neither new nor existing{_not_searched(container)}"
+        )
+    return places
+
+
+def _in_variable(container: Object, base: str, name: str) -> list[FlagPlace]:
+    return [
+        FlagPlace(pointer=f"{base}/env/{position}/value", original=variable["value"], existing="existing")
+        for position, variable in enumerate(container.get("env") or [])
+        if variable["name"] == name and variable.get("value") in _STATES
+    ]
+
+
+def _not_searched(container: Object) -> str:
+    """Name variables from other sources, which an edit of the template does not change."""
+    others = [
+        v["name"] for v in container.get("env") or [] if "configMapKeyRef" in (v.get("valueFrom") or {})
+    ]
+    others += [
+        (source.get("configMapRef") or source.get("secretRef") or {}).get("name", "a source")
+        for source in container.get("envFrom") or []
+    ]
+    return f"; not searched, because they are not in the template: {', '.join(others)}" if others else ""
+
+
+def read_pointer(document: Any, pointer: str) -> Any:
+    """Return the value at a JSON pointer; None if the path does not exist."""
+    for part in pointer.strip("/").split("/"):
+        try:
+            document = document[int(part)] if isinstance(document, list) else document[part]
+        except (KeyError, IndexError, ValueError):
+            return None
+    return document
+
+
+def in_pod(flag: FlagPlace) -> str:
+    """Return the same place in a pod, which has no template around its spec."""
+    return flag.path.removeprefix("/spec/template")
+
+
+def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
+    """Return a hash of the pod template that does not change with the flag."""
+    if read_pointer(stateful_set, flag.path) is None:
+        return "the flag is at another place"
+    template: Object = copy.deepcopy({"spec": {"template": stateful_set["spec"]["template"]}})
+    *path, last = flag.path.strip("/").split("/")
+    parent = read_pointer(template, "/".join(path))
+    parent[int(last) if isinstance(parent, list) else last] = flag.existing
+    return hashlib.sha256(json.dumps(template, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def flag_text_in(pod: Object, container: str) -> str:
+    """Return the text of the flag in a pod; empty if it has none."""
+    try:
+        return find_flag(pod["spec"], container).original
+    except (NotFound, KeyError):
+        return ""
+
+
+def expand(text: str, container: Object, pod: str, namespace: str) -> str:
+    """Replace `$(POD_NAME)` and the like, as a kubelet or a shell does; unknown variables stay as they are.
+
+    https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
+    """
+    known = {"HOSTNAME": pod, "hostname": pod}
+    fields = {"metadata.name": pod, "metadata.namespace": namespace}
+
+    def value(match: re.Match[str]) -> str:
+        return known.get(match[1] or match[2] or match[3], match[0])
+
+    for variable in container.get("env") or []:
+        field = ((variable.get("valueFrom") or {}).get("fieldRef") or {}).get("fieldPath")
+        if field in fields:
+            known[variable["name"]] = fields[field]
+        elif "value" in variable:
+            known[variable["name"]] = _REFERENCE.sub(value, variable["value"])
+    return _REFERENCE.sub(value, text)
+
+
+def arguments(container: Object) -> list[str]:
+    """Return the command line of a container."""
+    return [*(container.get("command") or []), *(container.get("args") or [])]
+
+
+def option(container: Object, name: str) -> str | None:
+    """Return the value of an etcd option, from the command line or its variable."""
+    tokens = " ".join(arguments(container)).split()
+    for position, token in enumerate(tokens):
+        key, _, value = token.lstrip("-").partition("=")
+        if token.startswith("-") and key == name:
+            after = tokens[position + 1] if position + 1 < len(tokens) else None
+            return value.strip("\"'") or (after and after.strip("\"'"))
+    variable = "ETCD_" + name.upper().replace("-", "_")
+    return next((v.get("value") for v in container.get("env") or [] if v["name"] == variable), None)
+
+
+def uses_claim(pod: Object, claim: str) -> bool:
+    """Whether the pod mounts the claim."""
+    volumes = pod["spec"].get("volumes") or []
+    return any(volume.get("persistentVolumeClaim", {}).get("claimName") == claim for volume in volumes)
+
+
+def is_ready(pod: Object | None) -> bool:
+    """Whether the pod's Ready condition is true and the pod is not being deleted."""
+    if pod is None or pod["metadata"].get("deletionTimestamp"):
+        return False
+    conditions = pod.get("status", {}).get("conditions") or []
+    return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)

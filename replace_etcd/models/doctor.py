@@ -1,0 +1,37 @@
+"""What `doctor` asks the worker, and the worker's answer."""
+
+from datetime import datetime
+
+from pydantic import Field
+
+from replace_etcd.models import Input, Message
+from replace_etcd.models.plan import Check
+from replace_etcd.models.request import Namespace
+from replace_etcd.models.steps import StepResult
+
+WORKFLOW_TYPE = "DiagnoseWorker"
+ID_PREFIX = "diagnose-worker."
+
+
+class DoctorRequest(Input):
+    """The input of `DiagnoseWorker`; empty: only the checks that do not depend on a user cluster."""
+
+    user_cluster: Namespace | None = Field(default=None, description="check this user cluster, too")
+
+
+class DoctorResult(StepResult):
+    """The result of the step."""
+
+    checks: list[Check] = []
+    host: str = ""
+    version: str = ""
+
+
+class DoctorReport(Message):
+    """The result of `DiagnoseWorker`."""
+
+    user_cluster: str | None = None
+    checks: list[Check] = []
+    host: str = ""
+    version: str = ""
+    made_at: datetime

@@ -1,0 +1,115 @@
+"""Preflight: who administers an etcd whose authentication is on, if its own pods have no identity of root.
+
+The preflight changes nothing, so the Pod with root's certificate or password is only planned here. What needs no root
+is known without it: the members' status, their list and the alarms (seen on 3.5.1, 3.5.35 and 3.6.16).
+
+Whoever may start a replacement may not have any Secret mounted: the request chooses among those of the settings.
+"""
+
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.shapes.known_shapes import recognise
+from replace_etcd.models.plan import Survivor
+from replace_etcd.preflight.state import PreflightState
+
+POD = "{pod}"
+PROBE_SECONDS = 3.0
+SETTING = "REPLACE_ETCD_CLIENT_SECRET"
+ASK_FOR_SECRET = (
+    f"set {SETTING} to the Secret with root's certificate and key (tls.crt and tls.key), or to NAME/KEY for root's"
+    " password"
+)
+NO_ENDPOINT = (
+    "no other Pod can administer it, because no URLs with the pods' names are known for its members: the certificate in"
+    " the etcd pods needs the common name root"
+)
+
+
+def check_client_secret(state: PreflightState) -> None:
+    """Refuse a Secret that the request names and the settings do not."""
+    wanted, allowed = state.request.client_secret, _allowed_secrets(state)
+    if wanted and wanted not in allowed:
+        evidence = f"this worker may not mount Secret {wanted}, only {', '.join(allowed) or 'none'}"
+        way_out = f"add it to the worker's setting {SETTING}, which takes several names, separated by commas"
+        state.findings.refuse("client Secret", evidence, way_out)
+
+
+def plan_client_pod(state: PreflightState) -> str:
+    """Plan the Pod, with the Secret of the request, the settings or a known product; return what has to be done first.
+
+    Empty if it is planned.
+    """
+    allowed, endpoint = _allowed_secrets(state), endpoint_of_each(state.survivors)
+    secret = state.request.client_secret or _usual_secret(state)
+    if not endpoint:
+        return NO_ENDPOINT
+    if secret not in allowed:
+        return f"choose one with --client-secret: {', '.join(allowed)}" if allowed else ASK_FOR_SECRET
+    state.client_secret, state.client_password_key, state.client_endpoint = secret, allowed[secret], endpoint
+    evidence = (
+        f"it is on, and the etcd pods have no identity of root: a Pod with Secret {secret} is to administer etcd."
+        " It compares hashkv, too, before anything is removed"
+    )
+    state.findings.ok("authentication", evidence)
+    return ""
+
+
+def _allowed_secrets(state: PreflightState) -> dict[str, str]:
+    """Return the Secrets that the Pod may mount, each with the key of root's password, if it has no certificate."""
+    entries = [_secret_of_product(state), *state.tools.settings.client_secrets]
+    return dict(_name_and_key(state, entry) for entry in entries if entry)
+
+
+def _usual_secret(state: PreflightState) -> str:
+    """Return the one that nobody has to choose.
+
+    It is that of the unfinished replacement, the only one of the settings, or a known product's.
+    """
+    if state.record and state.record.target and state.record.target.client_secret:
+        return state.record.target.client_secret
+    of_settings = state.tools.settings.client_secrets
+    entry = of_settings[0] if len(of_settings) == 1 else _secret_of_product(state)
+    return _name_and_key(state, entry)[0]
+
+
+def _secret_of_product(state: PreflightState) -> str:
+    return recognise(state.stateful_set, state.etcd_container)[0].client_secret
+
+
+def _name_and_key(state: PreflightState, entry: str) -> tuple[str, str]:
+    name, _, key = entry.replace("{stateful_set}", state.stateful_set_name).partition("/")
+    return name, key
+
+
+async def choose_client_endpoint(state: PreflightState) -> None:
+    """If the members advertise several client URLs, choose the first at which one survivor reaches another."""
+    patterns = _patterns(state.survivors)
+    if not state.client_secret or len(patterns) < 2:
+        return
+    asking, asked = state.survivors[0], state.survivors[-1]
+    failures = []
+    for pattern in patterns:
+        url = pattern.replace(POD, asked.pod)
+        try:
+            await Survivors(state.tools).status(state, asking.pod, endpoint=url, seconds=PROBE_SECONDS)
+        except CommandFailed as error:
+            failures.append(f"{url}: {error}")
+        else:
+            state.client_endpoint = pattern
+            return
+    evidence = f"{asking.pod} reaches no client URL of {asked.pod}: {'; '.join(failures)}"
+    state.findings.warn("client URLs", f"{evidence}; the client Pod tries the first one before the removal")
+
+
+def endpoint_of_each(survivors: list[Survivor]) -> str:
+    """Return the URL at which other pods reach a member, with `{pod}` for its pod; empty if there is none."""
+    return next(iter(_patterns(survivors)), "")
+
+
+def _patterns(survivors: list[Survivor]) -> list[str]:
+    """Return the client URLs that every survivor advertises with the name of its own pod."""
+    of_each = [
+        [url.replace(each.pod, POD) for url in each.client_urls] for each in survivors if each.client_urls
+    ]
+    first = of_each[0] if of_each else []
+    return [pattern for pattern in first if POD in pattern and all(pattern in other for other in of_each)]

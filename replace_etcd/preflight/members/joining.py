@@ -1,0 +1,105 @@
+"""Preflight: whether etcd will accept the new member, and the new member the cluster; pure.
+
+etcd refuses `member add` for a second learner, for too few started or connected members, and without root's identity:
+the checks of the survivors cover these. Here is what follows from the member list and from the template's options.
+"""
+
+import re
+from collections import defaultdict
+
+from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
+from replace_etcd.models.plan import Member
+from replace_etcd.preflight.proof import disproved
+from replace_etcd.preflight.state import PreflightState
+
+NAME = "member add"
+EDIT = "correct the pod template, and set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
+_MINOR = re.compile(r"(?:^|:)v?3\.(\d+)\.\d+[^/]*$")
+
+
+def check_member_names(state: PreflightState) -> None:
+    """Name the members that share a name: etcd allows that, but a replacement tells by name that a member is gone."""
+    by_name: dict[str, list[Member]] = defaultdict(list)
+    for member in state.members:
+        by_name[member.name].append(member)
+    own = state.failed_member
+    if own.name and own.id not in {member.id for member in state.members}:
+        by_name[own.name].append(own)
+    for name, members in by_name.items():
+        if not name or len(members) == 1:
+            continue
+        listed = " and ".join(
+            f"{each.id or 'the new member'} at {', '.join(each.peer_urls)}" for each in members
+        )
+        evidence = f"the member list has the name {name} twice: {listed}"
+        cure = "once every member is healthy, restart the pod that has the wrong name with its own --name"
+        if name == own.name:
+            way_out = (
+                f"replace member {own.id or 'of ' + state.replica} by hand, by its id and peer URL; {cure}"
+            )
+            state.findings.refuse("member names", evidence, way_out)
+        else:
+            state.findings.warn("member names", evidence, cure)
+
+
+async def check_joining(state: PreflightState) -> None:
+    """Check the names, the peer URLs, and the options and the version with which the new member starts."""
+    check_member_names(state)
+    if problems := [each for each in (_identity(state), _discovery(state), _version(state)) if each]:
+        disproved(state, NAME, "; ".join(problems), EDIT)
+    else:
+        state.findings.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
+
+
+def _identity(state: PreflightState) -> str:
+    """etcd finds its own member by its `--name` in `--initial-cluster`, and takes the id that has this peer URL."""
+    name, cluster = _option(state, "name"), _option(state, "initial-cluster")
+    entries = [entry.strip().partition("=") for entry in cluster.split(",")] if name and cluster else []
+    urls = {url for each, _, url in entries if each == name}
+    if entries and not urls:
+        return f"{state.replica} starts with the name {name}, which --initial-cluster lacks"
+    survivors = {survivor.member_id for survivor in state.survivors}
+    for member in state.members:
+        if member.id in survivors and (
+            taken := {*urls, *state.failed_member.peer_urls} & {*member.peer_urls}
+        ):
+            return (
+                f"{state.replica} starts with the peer URL {', '.join(taken)}, which member {member.id} has"
+            )
+    return ""
+
+
+def _discovery(state: PreflightState) -> str:
+    if state.joins_by_itself or not _option(state, "discovery"):
+        return ""
+    return "the template has --discovery, with which etcd joins no existing cluster"
+
+
+def _version(state: PreflightState) -> str:
+    """etcd joins no cluster of a newer minor version. A tag counts if the survivors' tags tell their versions."""
+    running = []
+    for survivor in state.survivors:
+        spec = state.pods[survivor.pod]["spec"]
+        minor = _minor(state.statuses[survivor.pod].version)
+        if minor is None or minor != _minor(
+            spec["containers"][container_index(spec, state.container)]["image"]
+        ):
+            return ""
+        running.append(minor)
+    image = state.etcd_container["image"]
+    new = _minor(image)
+    if new is None or new >= min(running):
+        return ""
+    return f"the template has {image}, and etcd 3.{new} cannot join a cluster of version 3.{min(running)}"
+
+
+def _minor(text: str) -> int | None:
+    match = _MINOR.search(text)
+    return int(match[1]) if match else None
+
+
+def _option(state: PreflightState, name: str) -> str:
+    """Return an option of the new pod; empty if it is not set, or only a script can tell its value."""
+    container = state.etcd_container
+    value = expand(option(container, name) or "", container, state.replica, state.namespace)
+    return "" if re.search(r"[$`]", value) else value

@@ -1,0 +1,152 @@
+"""Preflight: whether the member list, the pods and the template's `--initial-cluster` fit together; pure."""
+
+from collections.abc import Iterable, Iterator
+from urllib.parse import urlsplit
+
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.etcdctl import belongs_to
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.patches import replaced, tested
+from replace_etcd.kubernetes.shapes.config_maps import ORIGIN
+from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Member
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.state import PreflightState
+
+_VARIABLE = "ETCD_INITIAL_CLUSTER"
+
+
+def without_a_pod(failed: list[Member], silent: Iterable[str]) -> list[Member]:
+    """Return the members that do not answer and belong to none of the pods that do not answer."""
+    pods = list(silent)
+    return [member for member in failed if not any(belongs_to(member, pod) for pod in pods)]
+
+
+def refuse_members_without_pod(state: PreflightState, members: list[Member]) -> None:
+    """Name each of them, with the command that removes it: it counts for the quorum, and nobody will start it."""
+    kinds = [
+        f"{'learner' if each.learner else 'member'} {each.id}"
+        f" ({each.name or 'never started'}, {', '.join(each.peer_urls)})"
+        for each in members
+    ]
+    name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
+    evidence = f"{'; '.join(kinds)}: no pod of StatefulSet {name} ({replicas} replicas) is its own"
+    commands = [command_for_people(state, ["member", "remove", each.id]) for each in members]
+    way_out = WayOut(sentence="remove it, then start again", commands=commands)
+    state.findings.refuse("every member has a pod", evidence, way_out, fatal=True)
+
+
+def command_for_people(state: PreflightState, arguments: list[str]) -> str:
+    """Return an `etcdctl` command as a person types it, in a pod that answers."""
+    return EtcdClient(state.tools).by_hand(state, next(iter(state.statuses)), arguments)
+
+
+def peer_urls_by_template(state: PreflightState, name: str) -> list[str]:
+    """Return the peer URLs of a member that is not listed: those that its pod advertises, or that fit the others'.
+
+    Empty if nothing tells them.
+    """
+    advertised = _value(state, "initial-advertise-peer-urls")
+    if advertised and "$" not in advertised:
+        return advertised.split(",")
+    if of_name := [url for each, url in _initial_cluster(state) if each == name]:
+        return of_name
+    urls = {member.id: member.peer_urls for member in state.members}
+    patterns = {
+        tuple(url.replace(pod, state.replica) for url in urls.get(status.member_id, []) if pod in url)
+        for pod, status in state.statuses.items()
+    }
+    return list(patterns.pop()) if len(patterns) == 1 else []
+
+
+def check_initial_cluster(state: PreflightState) -> None:
+    """The new member starts only if `--initial-cluster` names exactly the members that are listed then.
+
+    etcd compares the peer URLs, by their addresses if the texts differ.
+    """
+    if state.resume is not None and state.resume.step is Phase.RESTORING:
+        return
+    name, listed = "--initial-cluster", _listed_then(state)
+    given = _initial_cluster(state)
+    if not given and state.joins_by_itself:
+        state.findings.ok(name, "left to the image")
+        return
+    if not given:
+        evidence = f"container {state.container} has none that can be read, so it was not compared"
+        state.findings.warn(name, evidence, f"check that it is {_as_flag(listed)}")
+        return
+    wanted, found = {url for _, url in listed}, {url for _, url in given}
+    if {_endpoint(url) for url in wanted} == {_endpoint(url) for url in found}:
+        state.findings.ok(name, f"names the {len(listed)} members that are listed")
+        return
+    more, fewer = ", ".join(sorted(found - wanted)), ", ".join(sorted(wanted - found))
+    parts = [f"names {more}, not in the member list" if more else "", f"lacks {fewer}" if fewer else ""]
+    evidence = f"{' and '.join(part for part in parts if part)}: the new member would not start"
+    state.findings.refuse(name, evidence, _set_initial_cluster(state, _as_flag(listed)))
+
+
+def _set_initial_cluster(state: PreflightState, value: str) -> WayOut:
+    """Write the value where the option is; a member that has data does not read it."""
+    found, spec = state.stateful_set, state.stateful_set["spec"]["template"]["spec"]
+    index, old = container_index(spec, state.container), option(state.etcd_container, "initial-cluster") or ""
+    in_command_line = [
+        [tested(path, word), replaced(path, word.replace(old, value))]
+        for field in ("command", "args")
+        for position, word in enumerate(spec["containers"][index].get(field) or [])
+        if old in word and (path := f"/spec/template/spec/containers/{index}/{field}/{position}")
+    ]
+    variable = next((each for each in state.etcd_container["env"] if each["name"] == _VARIABLE), None)
+    sentence = f"set --initial-cluster={value}"
+    if variable and (origin := variable.get(ORIGIN)):
+        change = None if origin.is_file else {"data": {origin.key: value}}
+        commands = kubectl_commands.edit_config_map(found, origin.config_map, change)
+    elif variable:
+        commands = [
+            kubectl_commands.edit_container(found, state.container, env=[{"name": _VARIABLE, "value": value}])
+        ]
+    elif len(in_command_line) == 1:
+        commands = [kubectl_commands.edit_template(found, in_command_line[0])]
+    else:
+        commands = kubectl_commands.edit_by_hand(found)
+    return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
+
+
+def _listed_then(state: PreflightState) -> list[tuple[str, str]]:
+    """Return name and peer URL of every member that is listed once the new one is added."""
+    own = state.failed_member
+    others = [each for each in state.members if each.id != own.id and not belongs_to(each, state.replica)]
+    members = [*others, own.model_copy(update={"name": own.name or state.replica})]
+    return sorted((member.name, url) for member in members for url in member.peer_urls)
+
+
+def _as_flag(members: list[tuple[str, str]]) -> str:
+    return ",".join(f"{name}={url}" for name, url in members)
+
+
+def _initial_cluster(state: PreflightState) -> list[tuple[str, str]]:
+    return list(_entries(_value(state, "initial-cluster")))
+
+
+def _entries(text: str) -> Iterator[tuple[str, str]]:
+    for entry in text.split(",") if "$" not in text else ():
+        name, equals, url = entry.strip().partition("=")
+        if equals:
+            yield name, url
+
+
+def _value(state: PreflightState, name: str) -> str:
+    container = state.etcd_container
+    return expand(option(container, name) or "", container, state.replica, state.namespace)
+
+
+def _host(url: str) -> str:
+    """Return the first label of the URL's host, which is the pod's name under a headless Service."""
+    return (urlsplit(url).hostname or "").split(".")[0]
+
+
+def _endpoint(url: str) -> tuple[str, str, int | None]:
+    parts = urlsplit(url)
+    host = parts.hostname or ""
+    is_address = host.replace(".", "").isdigit() or ":" in host
+    return parts.scheme, host if is_address else _host(url), parts.port

@@ -1,0 +1,274 @@
+"""Preflight of an unfinished replacement: one that was interrupted, or a runbook that a person left half done.
+
+Where the run continues depends on the state that is found. The record adds what the state cannot show: flag, strategy
+and budget as they were before. The run begins with
+
+- `protecting` if the failed member is still listed,
+- `cleaning` if it is removed, and no member has its name or a peer URL of it,
+- `adding` if the new member is listed, but is no started voter,
+- `restoring` if the new member is a started voter.
+"""
+
+import re
+import shlex
+
+from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
+from replace_etcd.kubernetes.shapes.pod_template import (
+    container_index,
+    expand,
+    flag_text_in,
+    option,
+)
+from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
+from replace_etcd.models.plan import FlagPlace, Member, ReplacementTarget, Resume
+from replace_etcd.models.record import Record
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.members.membership import peer_urls_by_template
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.temporal.runs import Chain
+
+_INITIAL_CLUSTER = re.compile(r"--?initial-cluster[= ][^\s'\"]+")
+AFTER_THE_REMOVAL = tuple(phase for phase in PAST_THE_REMOVAL if phase is not Phase.REMOVING)
+AFTER_ADDING = (Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING)
+BY_HAND = (
+    "follow the instructions in its key what-to-do-by-hand.txt, or, if that Temporal is gone for good, start with"
+    " take_over and a reason"
+)
+
+
+async def check_record(state: PreflightState) -> None:
+    """Check whose record there is, and whether this run may take it over."""
+    name = state.tools.settings.record
+    config_map = await state.tools.cluster.get(CONFIG_MAP, name, state.namespace)
+    findings = state.findings
+    if config_map is None:
+        findings.ok("no other replacement", "there is no record of one")
+        return
+    record = Record.from_data(config_map["data"])
+    status = record.outcome.value if record.outcome else "under way"
+    evidence = f"{record.workflow_id}: {record.phase.value}, {status}"
+    chain = await _chain(state, record)
+    if record.taken_by_hand:
+        evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
+        findings.refuse("no other replacement", evidence, _give_back(state.namespace, name))
+    elif _is_its_own(state, record):
+        findings.ok("no other replacement", "the record belongs to this run")
+    elif chain is Chain.CLOSED:
+        state.record = record
+        findings.warn("no other replacement", f"{evidence}; its run has ended, and this run continues it")
+    elif state.request.dry_run:
+        findings.warn(
+            "no other replacement", evidence, "a plan changes nothing; a replacement would be refused"
+        )
+    elif chain is Chain.UNKNOWN and state.request.take_over:
+        state.record = record
+        findings.warn("no other replacement", f"{evidence}; taken over: {state.request.take_over}")
+    elif chain is Chain.UNKNOWN:
+        findings.refuse("no other replacement", f"{evidence}; its Temporal cannot be asked", BY_HAND)
+    else:
+        findings.refuse("no other replacement", evidence, _wait_or_cancel(record.workflow_id))
+
+
+def _give_back(namespace: str, record: str) -> WayOut:
+    return WayOut(
+        sentence="wait until it is finished, or give the record back",
+        commands=[
+            kubectl_commands.patch(namespace, "configmap", record, {"data": {"taken-over-by-hand": None}})
+        ],
+    )
+
+
+def _wait_or_cancel(workflow_id: str) -> WayOut:
+    return WayOut(
+        sentence=f"wait for {workflow_id}, or stop it",
+        commands=[shlex.join(["temporal", "workflow", "cancel", "--workflow-id", workflow_id])],
+    )
+
+
+def _is_its_own(state: PreflightState, record: Record) -> bool:
+    """Whether the record is of this run, and nothing was edited yet.
+
+    After an edit the record is needed even if this run made it, because the original state is only there: the preflight
+    runs again if a removal that was sent proved lost.
+    """
+    begun_here = state.run_id == record.run_id == record.first_run_id and not record.previous_run_ids
+    return begun_here and record.furthest in BEFORE_THE_EDIT
+
+
+async def _chain(state: PreflightState, record: Record) -> Chain:
+    """Return whether the run that has the record is still open.
+
+    Temporal lets only one run of a workflow id be open: a record with this workflow's id is this run's own, or that of
+    a run that has ended. A record with an outcome says itself that its run has ended.
+    """
+    ours = state.tools.temporal
+    here = (record.temporal_cluster_id, record.temporal_namespace) == (ours.cluster_id, ours.namespace)
+    if record.outcome is not None or (here and record.workflow_id == state.workflow_id):
+        return Chain.CLOSED
+    return await state.tools.runs.state_of(record)
+
+
+def original_flag(state: PreflightState) -> FlagPlace:
+    """Return the flag as it was before the first edit: from the record, or from the survivors' pods."""
+    flag, target = state.flag, _target(state)
+    if state.joins_by_itself:
+        return flag
+    if target is not None and flag.original in (target.flag.original, target.flag.existing):
+        return target.flag
+    if is_in_config_map(flag):
+        name = copied_from(state.config_maps.found.get(flag.original))
+        return flag.model_copy(update={"original": name or flag.original})
+    in_pods = {
+        flag_text_in(pod, state.container) for name, pod in state.pods.items() if name in state.statuses
+    }
+    if flag.original == flag.existing and len(in_pods) == 1 and flag.existing not in in_pods:
+        return flag.model_copy(update={"original": in_pods.pop()})
+    return flag
+
+
+def is_half_done(state: PreflightState) -> bool:
+    """Whether a replacement was begun: there is a record, or the template has `existing` and the survivors have not."""
+    return state.record is not None or original_flag(state).original != state.flag.original
+
+
+def only_the_flag_differs(state: PreflightState, pod: Object) -> bool:
+    """Whether a pod differs from the template only by flags that a member with data ignores: no rollout of others."""
+    template, spec = state.stateful_set["spec"]["template"]["spec"], pod["spec"]
+    mine = spec["containers"][container_index(spec, state.container)]
+    theirs = template["containers"][container_index(template, state.container)]
+    flag = original_flag(state)
+    return all(
+        _without_state(mine.get(field), flag) == _without_state(theirs.get(field), flag)
+        for field in ("image", "command", "args", "env")
+    )
+
+
+def _without_state(value: object, flag: FlagPlace) -> str:
+    text = str(value)
+    if is_in_config_map(flag):
+        text = text.replace(repr(flag.existing), repr(flag.original))
+    return _INITIAL_CLUSTER.sub("", text).replace("existing", "new")
+
+
+def resume_from_removed(state: PreflightState, silent: list[str]) -> bool:
+    """Resume if there is one member fewer than pods, and one pod that does not answer: its member is removed."""
+    answered = {status.member_id for status in state.statuses.values()}
+    others = {member.id for member in state.members}
+    if len(silent) != 1 or len(state.members) != state.voters - 1 or others != answered:
+        return False
+    state.replica = silent[0]
+    state.failed_member = _removed_member(state)
+    _resume(state, Phase.CLEANING, f"the member of {silent[0]} is removed, and no new one was added")
+    return True
+
+
+def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
+    """Resume, if the member that does not answer is the failed one, or a new one that has not joined yet."""
+    record = state.record
+    if record is not None and record.furthest in AFTER_ADDING and _was_added(failed, record):
+        if state.volume_is_lost:
+            why = f"the new member {failed.id} is lost with its node, and is replaced in its turn"
+            _resume(state, Phase.PROTECTING, why)
+        elif failed.started and not failed.learner:
+            _resume(
+                state,
+                Phase.RESTORING,
+                f"the new member {failed.id} was a voter, but its pod does not answer yet",
+            )
+        else:
+            _resume(state, Phase.ADDING, f"the new member {failed.id} was added, but has not joined yet")
+    elif not failed.started and (record is None or failed.id != record.member_id):
+        # It has no data yet, so nothing is removed again: only the old directory is in its way.
+        state.added_member_id = failed.id
+        state.failed_member = _removed_member(state).model_copy(update={"peer_urls": failed.peer_urls})
+        kind = "learner" if failed.learner else "member"
+        why = f"{kind} {failed.id} was added for {state.replica} and never started; it is kept"
+        _resume(state, Phase.CLEANING, why)
+    elif not failed.started:
+        _resume(
+            state, Phase.PROTECTING, f"member {failed.id} was added but never started; it is replaced again"
+        )
+    elif is_half_done(state):
+        _resume(state, Phase.PROTECTING, f"member {failed.id} is not removed yet")
+
+
+def _was_added(member: Member, record: Record) -> bool:
+    """Whether this is the new member; its id is unknown where `member add` had no answer."""
+    if record.new_member_id is None:
+        return member.id != record.member_id
+    return member.id == record.new_member_id
+
+
+def _follows_a_removal(record: Record) -> bool:
+    """Whether a member was removed already, so that one which is listed is removed in its turn."""
+    if (
+        record.new_member_id == record.member_id
+    ):  # a worker of an earlier release does not write `follows_earlier_removal`
+        return True
+    known = record.target is not None and record.target.follows_earlier_removal
+    return record.furthest in AFTER_THE_REMOVAL or (record.furthest is Phase.REMOVING and known)
+
+
+def resume_with_all_answering(state: PreflightState) -> bool:
+    """Resume if every pod answers, but the new member is a learner, or flag and budget are not restored."""
+    learners = [member for member in state.members if member.learner]
+    pods = {status.member_id: pod for pod, status in state.statuses.items()}
+    record = state.record
+    if len(learners) == 1 and learners[0].id in pods:
+        state.failed_member, state.replica = learners[0], pods[learners[0].id]
+        _resume(state, Phase.ADDING, f"the new member {learners[0].id} is a learner")
+        return True
+    if learners or record is None or record.furthest not in PAST_THE_REMOVAL:
+        return False
+    status = state.statuses.get(record.replica)
+    member = next((m for m in state.members if status and m.id == status.member_id), None)
+    if member is None or (record.furthest is Phase.REMOVING and member.id == record.member_id):
+        return False
+    state.failed_member, state.replica = member, record.replica
+    _resume(state, Phase.RESTORING, f"the new member {member.id} is a voter")
+    return True
+
+
+def _resume(state: PreflightState, step: Phase, why: str) -> None:
+    record = state.record
+    state.follows_earlier_removal = (
+        step is Phase.PROTECTING and record is not None and _follows_a_removal(record)
+    )
+    state.resume = Resume(
+        step=step,
+        why=why,
+        backup=record.backup if record else None,
+        new_member_id=state.failed_member.id if step in (Phase.ADDING, Phase.RESTORING) else None,
+        previous_run_ids=[record.first_run_id, *record.previous_run_ids] if record else [],
+    )
+    state.findings.warn("resume", f"resume from {step.value}: {why}")
+
+
+def _removed_member(state: PreflightState) -> Member:
+    """Return the removed member from the record, or as its pod would name it."""
+    target = _target(state)
+    if target is not None and target.replica == state.replica:
+        return Member(
+            id=target.member_id,
+            name=target.member_name,
+            peer_urls=target.peer_urls,
+            client_urls=target.client_urls,
+        )
+    container = state.etcd_container
+
+    def value(name: str) -> str:
+        return expand(option(container, name) or "", container, state.replica, state.namespace)
+
+    name, client_urls = value("name") or state.replica, value("advertise-client-urls")
+    return Member(
+        id="",
+        name=name,
+        peer_urls=peer_urls_by_template(state, name),
+        client_urls=client_urls.split(",") if client_urls else [],
+    )
+
+
+def _target(state: PreflightState) -> ReplacementTarget | None:
+    return state.record.target if state.record else None

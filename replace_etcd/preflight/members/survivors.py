@@ -1,0 +1,137 @@
+"""Preflight: whether the survivors bear the removal of the failed member, and agree on what they hold."""
+
+import re
+
+from replace_etcd.errors import CommandFailed, NotYet
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import words_of
+from replace_etcd.etcd.etcdctl import CORRUPT, USER_LIST, Alarm, known_to_corrupt
+from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
+from replace_etcd.etcd.keyspace import difference_of, read_hashes
+from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.credentials.etcd_access import NO_QUORUM
+from replace_etcd.preflight.credentials.root_identity import plan_client_pod
+from replace_etcd.preflight.members.membership import command_for_people
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.snapshot.on_worker import worker_side
+
+REFUSED_BY_ETCD = re.compile(r"permission denied|auth|user name", re.IGNORECASE)
+NO_ANSWER = "find out why these members report their status but fail this command, then start again"
+
+
+def check_statuses(state: PreflightState) -> None:
+    """What follows from the statuses and the member list."""
+    judge, members = state.findings.judge, state.members
+    answering = ClusterHealth(state.statuses)
+    survivors = ClusterHealth({each.pod: state.statuses[each.pod] for each in state.survivors})
+    own = (state.failed_member.id, state.added_member_id)
+    learners = [member.id for member in members if member.learner and member.id not in own]
+    said = f"learners: {', '.join(learners) or 'none'}"
+    commands = [command_for_people(state, ["member", "remove", each]) for each in learners]
+    judge("no learner", not learners, said, WayOut(sentence="promote it, or remove it", commands=commands))
+    said = f"leader: {survivors.followed}"
+    is_led = answering.leader is not None or (
+        state.is_proved_wrong and survivors.followed == state.failed_member.id
+    )
+    judge("leader", is_led, said, "wait for an election, then start again")
+    said = f"cluster ids: {', '.join(survivors.clusters)}"
+    judge("one cluster", len(survivors.clusters) == 1, said, "the members are of two clusters")
+    _check_quorum(state)
+    distance = survivors.raft_distance
+    way_out = "wait until the slow survivor has caught up"
+    judge("raft indexes", distance <= CLOSE_RAFT_INDEXES, f"raft indexes are {distance} apart", way_out)
+
+
+def _check_quorum(state: PreflightState) -> None:
+    voters, healthy = state.voters, len(state.survivors)
+    version = next(iter(state.statuses.values())).version
+    spare = tolerance_while_replacing(voters, healthy, learner=state.joins_as_learner(version))
+    margin = f"{spare} more may fail meanwhile" if spare > 0 else "one more failure would lose the quorum"
+    evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
+    state.findings.judge("quorum", spare >= 0, evidence, NO_QUORUM)
+
+
+def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
+    """An alarm of the failed member goes with it; any other refuses."""
+    theirs = [alarm for alarm in alarms if _is_of_failed_member(state, alarm)]
+    others = [str(alarm) for alarm in alarms if alarm not in theirs]
+    if theirs:
+        evidence = f"the failed member has raised {theirs[0].alarm}; it is disarmed after the removal"
+        state.findings.warn("alarm of the failed member", evidence)
+        if state.resume is not None and state.is_removed:
+            state.resume = state.resume.model_copy(update={"alarm_stands": True})
+    way_out = "fix its cause and disarm it first"
+    state.findings.judge("no alarm", not others, ", ".join(others) or "none", way_out)
+
+
+def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
+    """In a half-done replacement that member may be removed, and its id unknown: then the id is not listed any more."""
+    if state.is_removed:
+        listed = {member.id for member in state.members}
+        return alarm.goes_with_failed_member(listed, is_proved_wrong=state.is_proved_wrong)
+    survivors = {survivor.member_id for survivor in state.survivors}
+    is_known = alarm.member_id == state.failed_member.id or state.resume is not None or alarm.alarm == CORRUPT
+    return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=state.is_proved_wrong)
+
+
+def check_versions(state: PreflightState) -> None:
+    """Some releases corrupt data when they are killed."""
+    versions = ClusterHealth(state.statuses).versions
+    said = f"etcd {', '.join(versions)}"
+    if any(known_to_corrupt(version) for version in versions):
+        way_out = "upgrade etcd after the replacement"
+        state.findings.warn("version", f"{said} is known to corrupt data when killed", way_out)
+    else:
+        state.findings.ok("version", said)
+
+
+async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str) -> bool:
+    """With authentication on, members can be removed, added and hashed by root only.
+
+    `user list` tells, on 3.4 to 3.6: it is refused like they are, and changes nothing. (`auth status` is newer, and
+    nobody but root may ask it.)
+    """
+    answer = await survivors.ask(state, pod, USER_LIST)
+    if answer.exit_code == 0:
+        evidence = (
+            "etcdctl may administer etcd: authentication is off, or it has root's certificate or password"
+        )
+        state.findings.ok("authentication", evidence)
+        return True
+    said = words_of(answer.stderr)
+    if not REFUSED_BY_ETCD.search(said):
+        evidence = f"etcd does not say whether etcdctl may administer it: {said}"
+        state.findings.refuse("authentication", evidence, NO_ANSWER)
+    elif way_out := plan_client_pod(state):
+        evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
+        state.findings.refuse("authentication", evidence, f"authentication is on: {way_out}")
+    return False
+
+
+async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
+    """A corrupt survivor would become the truth."""
+    way_out = "the new member could copy a corrupt survivor: restore from a snapshot"
+    pods = [survivor.pod for survivor in state.survivors]
+    known = (state.evidence.majority.hashes if state.evidence else None) or {}
+    try:
+        hashes = known if set(pods) <= set(known) else await read_hashes(survivors, state, pods)
+        wrong = difference_of({pod: hashes[pod] for pod in pods})
+    except (NotYet, CommandFailed) as error:
+        wrong, way_out = str(error), "wait until the survivors are less busy, then start again"
+    state.findings.judge("hashkv", not wrong, wrong or "equal on the survivors", way_out)
+
+
+def check_snapshot(state: PreflightState) -> None:
+    """Whether the worker has a place for it; the utility Pod's own room is asked when there is one."""
+    settings, findings = state.tools.settings, state.findings
+    if settings.snapshot_dir is None:
+        evidence = "none will be taken: this worker has no REPLACE_ETCD_SNAPSHOT_DIR"
+        way_out = "set it, with room for the database, or take a snapshot by hand"
+        report = findings.refuse if state.request.require_snapshot else findings.warn
+        report("snapshot", evidence, way_out)
+        return
+    size = ClusterHealth(state.statuses).database_size
+    problem, _, way_out = worker_side(settings, size).rpartition(": ")
+    evidence = problem or f"{size / 2**20:.1f} MiB fit into {settings.snapshot_dir}"
+    findings.judge("snapshot", not problem, evidence, f"{way_out}, then start again")

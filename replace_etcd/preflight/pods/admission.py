@@ -1,0 +1,69 @@
+"""Preflight: whether the API server admits the Pods that the replacement creates, and with which resources.
+
+Quotas, LimitRanges, Pod Security and webhooks all answer a dry run, so none of them has to be read or imitated.
+"""
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import Conflict, ReplacementError
+from replace_etcd.kubernetes.pods.client_pod import client_pod
+from replace_etcd.kubernetes.pods.pod_fields import resource_choices
+from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.preflight.state import PreflightState, is_transient
+
+NAME = "admission of the utility Pod"
+MOST_DRY_RUNS = 6
+WAY_OUT = "raise the quota, or let the policy admit this Pod, then start again"
+
+
+async def admit_pods(state: PreflightState, target: ReplacementTarget) -> ReplacementTarget:
+    """Return the pins with the most modest resources with which every Pod of the run is admitted."""
+    template = state.stateful_set["spec"]["template"]["spec"]
+    tried: list[Object] = []
+    refusals: list[str] = []
+    for _ in range(MOST_DRY_RUNS):
+        choices = resource_choices(template, state.etcd_container, " ".join(refusals))
+        resources = next((choice for choice in choices if choice not in tried), None)
+        if resources is None:
+            break
+        tried.append(resources)
+        chosen = target.model_copy(update={"resources": resources})
+        manifests = _manifests(state, chosen)
+        if refusal := await _first_refusal(state, manifests):
+            refusals.append(refusal)
+            continue
+        if manifests:
+            names = ", ".join(manifest["metadata"]["name"] for manifest in manifests)
+            state.findings.ok(NAME, f"admitted in a dry run: {names}")
+        return chosen
+    # Without a wipe the remaining Pods may exist already, and count against their own quota.
+    report = state.findings.warn if state.joins_only else state.findings.refuse
+    report(NAME, f"refused in a dry run: {refusals[0]}", WAY_OUT)
+    return target.model_copy(update={"resources": tried[0]})
+
+
+def _manifests(state: PreflightState, target: ReplacementTarget) -> list[Object]:
+    """Return the Pods that the steps create. The preflight's own trial Pod is optional, so it refuses nothing."""
+    settings = state.tools.settings
+    manifests = [] if state.joins_only else [utility_pod(target, settings, "dry-run", 0)]
+    if target.client_secret:
+        manifests.append(
+            client_pod(target, settings, {"metadata": {"name": settings.record, "uid": "dry-run"}})
+        )
+    if target.keeps_old_data and can_mount_volume(target):
+        manifests.append(trial_pod(target, settings))
+    return manifests
+
+
+async def _first_refusal(state: PreflightState, manifests: list[Object]) -> str:
+    for manifest in manifests:
+        try:
+            await state.tools.cluster.create(POD, manifest, state.namespace, dry_run=True)
+        except Conflict:  # admitted, and left over: the steps delete or use the Pod of that name
+            continue
+        except ReplacementError as error:
+            if is_transient(state, error):
+                raise
+            return str(error)
+    return ""

@@ -1,0 +1,151 @@
+"""Preflight: the eviction of the failed pod, what a drain would evict, and other user clusters' pods on the node.
+
+A dry run of an eviction gives the real answer under the current budgets, and changes nothing.
+"""
+
+import asyncio
+from functools import partial
+
+from replace_etcd.cluster import POD, Eviction, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.edits.disruption_budget import controller_of
+from replace_etcd.kubernetes.edits.drain import drain_verdicts, pods_on
+from replace_etcd.kubernetes.edits.eviction import evict_until_decided
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.plan import REPLICA_RECOMMENDED, DrainedPod
+from replace_etcd.models.request import PdbMode
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.runtime.gather import gather
+
+TWO_BUDGETS = 500  # the API server's answer, every time, if two budgets select the pod
+REPLICA_ONLY = "use --drain replica, which moves no other pod"
+ASK_AGAIN_SECONDS = 0.3
+
+
+async def check_eviction(state: PreflightState) -> None:
+    """Check whether the failed pod could be evicted while its budget exists, which may have to stay."""
+    if state.is_reconciled:
+        evidence = (
+            f"{state.replica} is deleted by its uid: the budget stays, and refuses while a member is down"
+        )
+        state.findings.ok("eviction under the budget", evidence)
+        return
+    pod = state.pods[state.replica]
+    eviction = await _dry_run(state, state.namespace, state.replica, pod["metadata"]["uid"])
+    kept = state.request.pod_disruption_budget is PdbMode.KEEP
+    name = "eviction under the budget"
+    maker = controller_of(state.pdb) if state.pdb else None
+    if eviction.admitted:
+        state.findings.ok(name, "it would be admitted, also with pod_disruption_budget: keep")
+    elif eviction.status == TWO_BUDGETS:
+        evidence = f"two budgets select the pod: {eviction.reason}"
+        state.findings.refuse(name, evidence, "delete one of the budgets")
+    elif state.pdb is None:
+        way_out = (
+            f"there is no {state.pdb_name}, and no other budget was found that is for etcd alone: grant list of"
+            " poddisruptionbudgets in the namespace, or give etcd a budget of its own"
+        )
+        state.findings.refuse(name, eviction.reason, way_out)
+    elif kept:
+        state.findings.refuse(name, eviction.reason, "use pod_disruption_budget: delete")
+    elif maker:
+        way_out = f"pause {maker}: it would re-create the budget before the eviction"
+        state.findings.refuse(name, eviction.reason, way_out)
+    else:
+        state.findings.ok(name, f"the budget blocks it, and has to be deleted first: {eviction.reason}")
+
+
+async def check_neighbours(state: PreflightState) -> None:
+    """Name the etcd pods of other user clusters on this node: a failed node breaks one member of many."""
+    node, name = state.node["metadata"]["name"], "other user clusters"
+    try:
+        pods = await pods_on(state.tools, node)
+    except Forbidden:
+        state.findings.warn(name, f"this worker may not list the pods on {node}", REPLICA_ONLY)
+        return
+    others = [
+        pod["metadata"]
+        for pod in pods
+        if pod["metadata"]["namespace"] != state.namespace and _is_etcd(state, pod)
+    ]
+    not_ready = await gather(*(_not_ready(state, metadata["namespace"]) for metadata in others))
+    listed = [
+        f"{m['namespace']}/{m['name']}" + (f" (not Ready: {', '.join(bad)})" if bad else "")
+        for m, bad in zip(others, not_ready, strict=True)
+    ]
+    evidence = (
+        f"on {node}: {', '.join(listed)}" if listed else f"no etcd of another user cluster is on {node}"
+    )
+    if not any(not_ready):
+        state.findings.ok(name, evidence)
+    elif state.drains_node and not state.is_removed:
+        state.findings.refuse(name, evidence, f"repair it first, or {REPLICA_ONLY}")
+    else:
+        way_out = "replace one member at a time: while the node is cordoned, no other pod can start on it"
+        state.findings.warn(name, evidence, way_out)
+
+
+async def _not_ready(state: PreflightState, namespace: str) -> list[str]:
+    """Return the etcd pods of another user cluster that are not Ready, on any node."""
+    pods = await state.tools.cluster.find(POD, namespace)
+    return [pod["metadata"]["name"] for pod in pods if _is_etcd(state, pod) and not is_ready(pod)]
+
+
+def _is_etcd(state: PreflightState, pod: Object) -> bool:
+    return is_etcd_pod(pod, state.tools.settings.stateful_set)
+
+
+async def check_drain(state: PreflightState) -> None:
+    """Check what the drain would evict, with a dry run of each eviction."""
+    if not state.drains_node or state.is_removed:
+        return
+    request = state.request
+    left_over = {state.stray_utility_uid} if state.stray_utility_uid else set()  # deleted before the drain
+    state.drained, forbidden = drain_verdicts(
+        state.tools,
+        await pods_on(state.tools, state.node["metadata"]["name"]),
+        delete_emptydir_data=request.delete_emptydir_data,
+        force=request.force_drain,
+        skip={state.pods[state.replica]["metadata"]["uid"], *left_over},
+    )
+    evicted = [row for row in state.drained if row.evict]
+    forbidden += [f"{_name(row)} is this worker's own pod" for row in evicted if _is_own(state, row)]
+    answers = await gather(*(_dry_run(state, row.namespace, row.name, row.uid) for row in evicted))
+    refused = {
+        _name(row): answer for row, answer in zip(evicted, answers, strict=True) if not answer.admitted
+    }
+    forbidden += [
+        f"{name}: {answer.reason}" for name, answer in refused.items() if answer.status == TWO_BUDGETS
+    ]
+    if forbidden:
+        state.findings.refuse("drain", "; ".join(forbidden), REPLICA_ONLY)
+    else:
+        _report_drain(state, [f"{name}: {answer.reason}" for name, answer in refused.items()])
+
+
+def _report_drain(state: PreflightState, blocked: list[str]) -> None:
+    evicted = ", ".join(_name(row) for row in state.drained if row.evict) or "nothing"
+    left = ", ".join(f"{_name(row)} ({row.reason})" for row in state.drained if not row.evict)
+    evidence = f"would evict {evicted}" + (f"; would leave {left}" if left else "")
+    if blocked:
+        way_out = f"the drain waits for them, at most limits.drain; or {REPLICA_ONLY}"
+        state.findings.warn("drain", f"{evidence}; blocked now: {'; '.join(blocked)}", way_out)
+    else:
+        evidence += f"; {REPLICA_RECOMMENDED}, which would move none of them"
+        state.findings.ok("drain", evidence)
+
+
+async def _dry_run(state: PreflightState, namespace: str, pod: str, uid: str) -> Eviction:
+    return await evict_until_decided(
+        partial(state.tools.cluster.evict, namespace, pod, uid=uid, dry_run=True),
+        partial(asyncio.sleep, ASK_AGAIN_SECONDS),
+    )
+
+
+def _is_own(state: PreflightState, row: DrainedPod) -> bool:
+    return row.name == state.tools.settings.own_pod
+
+
+def _name(row: DrainedPod) -> str:
+    return f"{row.namespace}/{row.name}"

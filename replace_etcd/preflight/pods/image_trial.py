@@ -1,0 +1,85 @@
+"""Preflight: whether the containers of the pod template start on the new pod's node.
+
+Usually the failed pod shows that, and nothing is created. Otherwise a start runs a trial Pod, and a plan warns.
+"""
+
+from replace_etcd.cluster import EVENT, POD, Object
+from replace_etcd.errors import Forbidden, Invalid, NotYet
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.pods.image_trial_pod import (
+    failures,
+    has_result,
+    image_trial,
+    unproved_images,
+    without_requests,
+)
+from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.pods.trial_pod import is_trial
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.step import report_progress
+
+NAME = "start of the new pod"
+TRIAL_SECONDS = 35.0
+"""A container runtime waits 30 s for a registry that does not answer."""
+
+
+async def check_images(
+    state: PreflightState, planned: Object, admitted: Object, node: Object, unread: list[str]
+) -> None:
+    """Check the pod as `planned` and as `admitted`; a trial also needs the `unread` Secrets and ConfigMaps."""
+    where, findings = node["metadata"]["name"], state.findings
+    unproved = unproved_images(admitted, state.pods[state.replica], where)
+    doubts = [unproved[each["name"]] for each in all_containers(planned["spec"]) if each["name"] in unproved]
+    doubts += [f"the worker may not read {', '.join(unread)}"] if unread else []
+    doubt = "; ".join(dict.fromkeys(doubts))
+    if not doubt:
+        findings.ok(
+            NAME, f"{state.replica} has run the template's images on {where}, and no registry is needed"
+        )
+    elif not node_is_ready(node):
+        findings.warn(NAME, f"{doubt}; nothing can be tried on {where} while it is not Ready")
+    elif state.request.dry_run or findings.refused:
+        findings.warn(NAME, f"{doubt}; a start tries the template's containers before it changes anything")
+    elif problem := await _try(state, planned, where):
+        way_out = (
+            f"make the image available on {where}, or restore what its container needs; if the pod template has to"
+            " change, set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
+        )
+        findings.refuse(NAME, f"the template does not start on {where}: {problem}", way_out)
+    else:
+        findings.ok(NAME, f"a trial Pod has started the template's containers on {where}")
+
+
+async def _try(state: PreflightState, pod: Object, node: str) -> str:
+    """Run the trial Pod and delete it; return why it has failed. A trial that a killed worker left is deleted first."""
+    cluster, namespace = state.tools.cluster, state.namespace
+    name = f"{state.tools.settings.utility_name_prefix}-template-trial"
+    manifest = image_trial(pod, name=name, etcd=state.container, node=node, claim=state.claim)
+    left = await cluster.get(POD, name, namespace)
+    if left is not None and is_trial(left):
+        await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)
+    try:
+        trial = await cluster.create(POD, without_requests(manifest), namespace)
+    except (Forbidden, Invalid):  # a LimitRange or a policy may demand the template's own requests
+        trial = await cluster.create(POD, manifest, namespace)
+    try:
+        report_progress(f"trying the images of the pod template in pod {name}")
+        ended = await cluster.wait_for(POD, name, namespace, has_result, seconds=TRIAL_SECONDS, after=trial)
+    except NotYet:
+        return f"the trial Pod has not started within {TRIAL_SECONDS:.0f} s{await _last_event(state, trial)}"
+    finally:
+        await cluster.delete(POD, name, namespace, uid=trial["metadata"]["uid"], grace=0)
+    return "; ".join(failures(ended)) if ended else "somebody has deleted the trial Pod"
+
+
+async def _last_event(state: PreflightState, trial: Object) -> str:
+    """Quote the kubelet: a volume that cannot be mounted, or a pull that goes on, shows only in Events."""
+    try:
+        fields = f"involvedObject.uid={trial['metadata']['uid']}"
+        events = await state.tools.cluster.find(EVENT, state.namespace, fields=fields)
+    except Forbidden:
+        return ", and the worker may not list the Events that say why"
+    last = max(
+        events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None
+    )
+    return f": {last['reason']}: {last['message']}" if last else ""

@@ -1,0 +1,57 @@
+"""Preflight: the image of the utility Pod, the user that it runs as, and what else it takes from etcd's template.
+
+Only kubeception needs its vendor's image, also where its StatefulSet has another name, which the settings then say. For
+every other product there is a public one. Both run as the user of the etcd pods, because their files belong to that
+user.
+"""
+
+from typing import Any
+
+from replace_etcd.kubernetes.pods.pod_fields import ROOT, pod_fields, security_contexts
+from replace_etcd.kubernetes.pods.utility_pod import where_to_copy
+from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
+from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
+
+NAME = "image of the utility Pod"
+
+
+def utility_image_fields(state: PreflightState) -> dict[str, Any]:
+    """Return what the pins say of our Pods, apart from their resources, which a dry run chooses."""
+    container, settings = state.etcd_container, state.tools.settings
+    template = state.stateful_set["spec"]["template"]["spec"]
+    product = recognise(state.stateful_set, container)[0].name
+    of_settings = state.stateful_set["metadata"]["name"] == settings.stateful_set
+    is_of_vendor = product == KUBECEPTION or (of_settings and not product)
+    # Where the template names no user, the vendor's two images have the same one, and other images of etcd have root.
+    contexts = security_contexts(template.get("securityContext") or {}, container, as_root=not is_of_vendor)
+    image = settings.utility_image if "utility_image" in settings.model_fields_set else PUBLIC_UTILITY_IMAGE
+    return {
+        "utility_image": "" if is_of_vendor else image,
+        "security_contexts": contexts if any(contexts.values()) else {},
+        "pod_fields": pod_fields(template),
+        "image_user": _user_of_image(state),
+    }
+
+
+def _user_of_image(state: PreflightState) -> int:
+    """Return the user with which a survivor's etcd was started, if its kubelet reports it (from Kubernetes 1.33 on)."""
+    for survivor in state.survivors:
+        for status in (state.pods[survivor.pod].get("status") or {}).get("containerStatuses") or []:
+            if status["name"] == state.container and "linux" in status.get("user", {}):
+                return int(status["user"]["linux"]["uid"])
+    return ROOT
+
+
+def look_for_image(state: PreflightState, target: ReplacementTarget) -> None:
+    """Without a trial, look whether the node lists the public image."""
+    image = target.utility_image
+    if image != PUBLIC_UTILITY_IMAGE:
+        return
+    node, images = state.node["metadata"]["name"], (state.node.get("status") or {}).get("images") or []
+    if any(image in (each.get("names") or []) for each in images):
+        state.findings.ok(NAME, f"{image} is on {node}")
+    else:
+        then = "a start tries it" if state.request.dry_run else "it is pulled when the Pod starts"
+        state.findings.warn(NAME, f"{node} does not list {image}; {then}", where_to_copy(image))

@@ -1,0 +1,35 @@
+"""Preflight: who replaces the members of this etcd, and who adds the new one; two would act at the same time."""
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.preflight.state import PreflightState
+
+NAME = "who replaces members"
+ADDS = "replace-etcd, which also adds the new one"
+
+
+def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> bool:
+    """Refuse a StatefulSet whose members something else replaces, and return whether it is one.
+
+    An image that only adds the new member is no reason to refuse: the replacement does the rest, and waits for it.
+    """
+    etcd = read_etcd(stateful_set)
+    if etcd is None:
+        return False
+    signs = ", ".join(etcd.evidence)
+    # The `existing` that an unfinished replacement has set does not hand the adding over to the image.
+    begun = state.record.target if state.record else None
+    adds_already = etcd.joins_by_itself and begun is not None and not begun.joins_by_itself
+    if etcd.join_method is JoinMethod.ADDED or adds_already:
+        product = f"{etcd.recognised_as}: {signs}" if signs else "no known product"
+        state.findings.ok(NAME, f"{ADDS} ({product})")
+        return False
+    does = "adds members by itself in" if etcd.joins_by_itself else "manages"
+    evidence = f"{etcd.recognised_as} {does} {etcd.namespace}/{etcd.name}: {signs}"
+    if etcd.joins_by_itself:
+        state.joins_by_itself, state.is_reconciled = True, etcd.is_reconciled
+        state.findings.ok(NAME, f"{evidence}; it adds the new one, and replace-etcd does the rest")
+        return False
+    state.findings.refuse(NAME, evidence, f"its own way: {etcd.own_way}", fatal=True)
+    return True

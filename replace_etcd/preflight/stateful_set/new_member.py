@@ -1,0 +1,126 @@
+"""Preflight: whether the new member can be found by the others, and is left alone until it is in sync."""
+
+from replace_etcd.cluster import SERVICE, Object
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, names_all_pods
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
+from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
+from replace_etcd.kubernetes.shapes.probes import described, fatal_probe, needs_sync, seconds_of
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.state import PreflightState, run_check
+
+DNS_SECONDS = 2
+START_SECONDS = 30
+SLOWEST_BYTES_PER_SECOND = 20 * 2**20
+
+
+async def check_new_member(state: PreflightState) -> None:
+    """Check the Service that gives it a name, and the probes that restart it; not where it is a voter already."""
+    if state.resume is not None and state.resume.step is Phase.RESTORING:
+        return
+    await run_check(state, _service, _probes)
+
+
+async def _service(state: PreflightState) -> None:
+    """Refuse a Service that hides pods that are not Ready, as the new member is until the others have found it."""
+    name, service = "names of new pods", service_of(state.replica, state.failed_member.peer_urls)
+    containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
+    if service is None or not any(map(_may_stay_unready, containers)):
+        state.findings.ok(name, "a new pod is Ready, and has its name, as soon as it runs")
+        return
+    why = "the new member is not Ready before the others have found it by name"
+    way_out = _name_all_pods(state.namespace, service)
+    names_all = await _names_all(state, service)
+    if names_all:
+        state.findings.ok(name, f"Service {service} names pods that are not Ready")
+    elif names_all is False and await _may_change(state, service):
+        state.service_to_widen = service
+        evidence = (
+            f"Service {service} names only Ready pods, and {why}: until the end, it names all of them, also to"
+            " clients that use it"
+        )
+        state.findings.ok(name, evidence)
+    elif names_all is None:
+        evidence = f"it is not known whether Service {service} has publishNotReadyAddresses; {why}"
+        state.findings.warn(name, evidence, way_out)
+    else:
+        evidence = f"Service {service} names only Ready pods (no publishNotReadyAddresses), and {why}"
+        state.findings.refuse(name, evidence, way_out)
+
+
+def _name_all_pods(namespace: str, service: str) -> WayOut:
+    change = {"spec": {"publishNotReadyAddresses": True}}
+    return WayOut(
+        sentence="let the Service name all pods, which restarts none",
+        commands=[kubectl_commands.patch(namespace, "service", service, change)],
+        afterwards="a worker that may get and patch services does that by itself",
+    )
+
+
+def _may_stay_unready(container: Object) -> bool:
+    """Whether a pod with this container is not Ready at once, or not before it is in sync."""
+    return "readinessProbe" in container or needs_sync(container.get("startupProbe"))
+
+
+async def _may_change(state: PreflightState, service: str) -> bool:
+    """Whether the worker may read and patch the Service, which other products than the vendor's need."""
+    rights = [
+        await state.tools.cluster.permitted(verb, "", SERVICE.plural, state.namespace, name=service)
+        for verb in ("get", "patch")
+    ]
+    return all(rights)
+
+
+async def _names_all(state: PreflightState, service: str) -> bool | None:
+    """Whether the Service names pods that are not Ready; None if neither it nor the DNS tells."""
+    cluster = state.tools.cluster
+    if await cluster.permitted("get", "", SERVICE.plural, state.namespace, name=service):
+        found = await cluster.get(SERVICE, service, state.namespace)
+        return found is None or (names_all_pods(found) and not is_ours_to_restore(found))
+    pod, urls = state.pods[state.replica], state.failed_member.client_urls
+    if is_ready(pod) or not pod["status"].get("podIP") or not urls:
+        return None
+    answer = await Survivors(state.tools).run(
+        state, state.survivors[0].pod, ENDPOINT_STATUS, endpoint=urls[0], seconds=DNS_SECONDS
+    )
+    return "no such host" not in answer.stderr
+
+
+def service_of(pod: str, peer_urls: list[str]) -> str | None:
+    """Return the Service in a peer URL: `https://POD.SERVICE:2380`, or `https://SERVICE:2380` with one for each pod."""
+    for url in peer_urls:
+        labels = url.split("//")[-1].split(":")[0].split(".")
+        if not labels[-1].isdigit():  # an address has none
+            return labels[1] if labels[0] == pod and len(labels) > 1 else labels[0]
+    return None
+
+
+async def _probes(state: PreflightState) -> None:
+    """Name a probe that restarts the new member while it receives the snapshot: it would begin again each time.
+
+    That is a refusal, but for the runbook's etcd, of which releases have only warned.
+    """
+    spec, name = state.stateful_set["spec"]["template"]["spec"], "probes of new pods"
+    container = spec["containers"][container_index(spec, state.container)]
+    probe = fatal_probe(container)
+    size = ClusterHealth(state.statuses).database_size
+    needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
+    if probe is None or seconds_of(container[probe]) >= needed:
+        state.findings.ok(name, "none restarts a member that still receives its snapshot")
+        return
+    evidence = (
+        f"{described(container, probe)}; the snapshot of {size / 2**20:.0f} MiB may take {needed:.0f} s"
+    )
+    way_out = WayOut(
+        sentence="take the probe out until the end",
+        commands=[kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})],
+        afterwards=kubectl_commands.afterwards(state.stateful_set),
+    )
+    if is_of_runbook(state.stateful_set, state.tools.settings.stateful_set):
+        state.findings.warn(name, evidence, way_out)
+    else:
+        state.findings.refuse(name, evidence, way_out)

@@ -1,0 +1,183 @@
+"""Preflight: whether a rollout of the StatefulSet lets the member be replaced.
+
+Damaged data often shows only when a rollout restarts the pod, and the rollout then stands there for good. The
+replacement sets `OnDelete` before anything else, so the survivors keep their revisions. Two things speak against it: a
+rollout that still moves, and a template from which no etcd is known to start, because the new member needs it.
+"""
+
+import re
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.stateful_set import (
+    ON_DELETE,
+    has_other_revision,
+    is_below,
+    ordinal_of,
+    partition_of,
+    revision_of,
+    would_restart,
+)
+from replace_etcd.kubernetes.shapes.pod_template import arguments, is_ready, template_digest
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.members.resume import is_half_done, only_the_flag_differs
+from replace_etcd.preflight.state import PreflightState
+
+NAME = "no rollout"
+_CAUSES_IN_THE_DATA = (
+    *(Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER),
+    *(Cause.DIFFERENT_DATA, Cause.REMOVED),
+)
+_START_FLAGS = re.compile(r"--?(initial-cluster(-state)?[=\s]+\S+|force-new-cluster(=\S+)?)")
+_START_VARIABLES = (
+    *("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE"),
+    *("ETCD_FORCE_NEW_CLUSTER", "ETCD_START_FROM_SNAPSHOT"),
+)
+
+
+async def check_rollout(state: PreflightState) -> None:
+    """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template."""
+    behind = [name for name, pod in state.pods.items() if has_other_revision(pod, state.stateful_set)]
+    if not behind:
+        state.findings.ok(NAME, "every pod has the template's revision")
+        return
+    evidence = _evidence(state, behind)
+    edited = is_half_done(state) and not state.is_reconciled
+    if edited and all(only_the_flag_differs(state, state.pods[name]) for name in behind):
+        state.findings.warn(NAME, f"{evidence}; only the flag differs, because of an unfinished replacement")
+    elif edited and _is_template_of_record(state):
+        state.findings.warn(NAME, f"{evidence}; the unfinished replacement has begun with this template")
+    elif state.is_reconciled and state.is_removed:  # a rollout may wait for the pod that lacks its member
+        state.findings.warn(NAME, f"{evidence}; the new member is needed all the same")
+    elif state.cause is not None and state.cause.cure is Cure.WAIT and _would_be_restarted(state):
+        evidence += f"; {state.replica} may only be restarting for the rollout"
+        state.findings.refuse(NAME, evidence, "wait until the rollout has ended")
+    elif behind == [state.replica]:
+        state.findings.warn(NAME, f"{evidence}; it is re-created with the template's revision")
+    else:
+        _judge_rollout(state, behind, evidence)
+
+
+def _evidence(state: PreflightState, behind: list[str]) -> str:
+    strategy = state.stateful_set["spec"]["updateStrategy"]
+    if all(is_below(name, strategy) for name in behind):
+        return f"partition: {partition_of(strategy)} keeps {', '.join(behind)} at an older template"
+    return f"pods with another revision than the template: {', '.join(behind)}"
+
+
+def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> None:
+    """Judge a template that at least one survivor does not have."""
+    findings, waiting = state.findings, _would_be_restarted(state)
+    proof = _proof_of_template(state, behind)
+    if waiting and state.is_reconciled:
+        evidence += f"; its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
+        way_out = "wait until the rollout has ended; change nothing in the template while a member is down"
+        findings.refuse(NAME, evidence, way_out)
+    elif waiting and not _stands_at_failed_pod(state, waiting):
+        evidence += f"; the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
+        findings.refuse(NAME, evidence, _stop_rollout(state))
+    elif not proof:
+        doubt = "no pod has started from the template, which the new member needs"
+        if state.replica not in behind:
+            doubt = f"only {state.replica} has the template, which may be why it fails"
+        findings.refuse(NAME, f"{evidence}; {doubt}", _way_back(state))
+    elif waiting:
+        stays = (
+            f"updateStrategy stays OnDelete, so that {', '.join(waiting)} keeps running; the result has the"
+            " command that continues the rollout"
+        )
+        findings.warn(NAME, f"{evidence}; the rollout stands at {state.replica}; {proof}", stays)
+    elif state.stateful_set["spec"]["updateStrategy"] == ON_DELETE:
+        way_out = (
+            "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
+        )
+        findings.warn(NAME, f"{evidence}; {proof}", way_out)
+    else:
+        findings.warn(NAME, f"{evidence}; {proof}")
+
+
+def _survivors(state: PreflightState) -> dict[str, Object]:
+    return {survivor.pod: state.pods[survivor.pod] for survivor in state.survivors}
+
+
+def _would_be_restarted(state: PreflightState) -> list[str]:
+    """Return the survivors that the rollout has yet to restart."""
+    found = state.stateful_set
+    strategy = found["spec"]["updateStrategy"]
+    return [name for name, pod in _survivors(state).items() if would_restart(pod, found, strategy)]
+
+
+def _stands_at_failed_pod(state: PreflightState, waiting: list[str]) -> bool:
+    """Whether the controller waits for the failed pod before it restarts any of these survivors.
+
+    With `OrderedReady` it waits for every pod that is not Ready. With `Parallel` it goes from the highest ordinal down,
+    and waits only for the pods that it has passed, unless `maxUnavailable` lets it pass more than one.
+    """
+    spec = state.stateful_set["spec"]
+    if is_ready(state.pods[state.replica]):
+        return False
+    if spec.get("podManagementPolicy") != "Parallel":
+        return True
+    at_once = (spec["updateStrategy"].get("rollingUpdate") or {}).get("maxUnavailable", 1)
+    return at_once == 1 and all(ordinal_of(name) < ordinal_of(state.replica) for name in waiting)
+
+
+def _proof_of_template(state: PreflightState, behind: list[str]) -> str:
+    """Say what shows that a new member can start from the template; empty if nothing does."""
+    survivors, template = _survivors(state), state.stateful_set["spec"]["template"]
+    if ahead := [name for name in survivors if name not in behind]:
+        return f"the template is proved by {', '.join(ahead)}"
+    is_mended = any(_same_for_a_running_member(pod, template) for pod in survivors.values())
+    has_failed_with_it = state.replica not in behind
+    if has_failed_with_it and state.cause in _CAUSES_IN_THE_DATA:
+        return f"etcd starts from the template in {state.replica}, and fails because of its data"
+    # An edit that a way out has asked for comes with OnDelete; a rollout that has reached the pod may have broken it.
+    if is_mended and not (has_failed_with_it and state.stateful_set["spec"]["updateStrategy"] != ON_DELETE):
+        return "they differ only in what matters when a member starts"
+    return ""
+
+
+def _is_template_of_record(state: PreflightState) -> bool:
+    target = state.record.target if state.record else None
+    return target is not None and target.template_digest == template_digest(state.stateful_set, state.flag)
+
+
+def _stop_rollout(state: PreflightState) -> WayOut:
+    return WayOut(
+        sentence="stop the rollout now, which restarts no pod, then start again",
+        commands=[kubectl_commands.stop_rollouts(state.stateful_set)],
+        afterwards=kubectl_commands.afterwards(state.stateful_set),
+    )
+
+
+def _way_back(state: PreflightState) -> WayOut:
+    """Return to the template of a survivor; only the failed pod is restarted, and only if it has another one."""
+    name, survivor = next(iter(_survivors(state).items()))
+    commands = kubectl_commands.return_to_template_of(state.stateful_set, survivor)
+    # The deletion of a pod on a dead node would never end.
+    if revision_of(state.pods[state.replica]) != revision_of(survivor) and state.cause is not Cause.NODE_DOWN:
+        commands.append(kubectl_commands.delete_pod(state.namespace, state.replica))
+    return WayOut(
+        sentence=f"go back to the template of {name}, and see whether {state.replica} still fails",
+        commands=commands,
+        afterwards=kubectl_commands.afterwards(state.stateful_set),
+    )
+
+
+def _same_for_a_running_member(pod: Object, template: Object) -> bool:
+    """Compare all but what matters when a pod starts: init containers, hooks, probes, and the options above."""
+    wanted = template["metadata"].get("annotations") or {}
+    has = pod["metadata"].get("annotations") or {}
+    mine = {container["name"]: _running_part(container) for container in pod["spec"]["containers"]}
+    return wanted.items() <= has.items() and all(
+        mine.get(container["name"]) == _running_part(container)
+        for container in template["spec"]["containers"]
+    )
+
+
+def _running_part(container: Object) -> Object:
+    """Return what a running container is made of."""
+    variables = [entry for entry in container.get("env") or [] if entry["name"] not in _START_VARIABLES]
+    words = _START_FLAGS.sub("", " ".join(arguments(container))).split()
+    return {"image": container.get("image"), "words": words, "env": variables}

@@ -1,0 +1,1 @@
+"""Checks of the failed member's claim and volume."""

@@ -1,0 +1,91 @@
+"""Preflight: whether the new pod's claims are bound, and the way out where the data claim is lost or being deleted.
+
+A claim that is being deleted lasts as long as its pod. The next pod gets a new claim, and on an empty volume a member
+that is still listed rejoins under its old id, without the votes and the writes that it has acknowledged. So the advice
+removes the member first, and deletes the pod only if that has succeeded. The next start resumes from there.
+"""
+
+from replace_etcd.cluster import CLAIM, VOLUME, Object
+from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl, patch
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.members.membership import command_for_people
+from replace_etcd.preflight.proof import disproved
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.storage.new_volume import claim_being_left, claims_of
+
+NAME = "volume of the new pod"
+
+
+async def check_claims(state: PreflightState) -> None:
+    """Check the claims; this comes last, because its way out removes the member."""
+    if not state.claim:
+        return
+    await _check_other_claims(state)
+    metadata, bound = state.claim["metadata"], state.claim["spec"].get("volumeName")
+    is_deleted = bool(metadata.get("deletionTimestamp"))
+    if metadata["uid"] == claim_being_left(state) or (state.volume_to_leave and not is_deleted):
+        return
+    volume = await state.tools.cluster.get(VOLUME, bound) if bound else None
+    of_volume = volume_problem(bound, volume) if bound else ""
+    evidence = "; ".join(filter(None, [claim_problem(state.claim), of_volume]))
+    if not evidence and volume is not None and state.node_ready and not volume_fits(volume, state.node):
+        node = state.node["metadata"]["name"]
+        evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node}"
+        disproved(state, NAME, evidence, f"restore the labels of {node}")
+    elif not evidence:
+        state.findings.ok(NAME, f"claim {metadata['name']} is bound to {bound}")
+    elif is_deleted:  # no pod can mount it, not even the utility Pod
+        is_usable = state.node_ready and not of_volume
+        state.findings.refuse(NAME, evidence, way_to_new_claim(state, same_volume=bound if is_usable else ""))
+    else:
+        disproved(state, NAME, evidence, way_to_new_claim(state) if bound else "give the claim a volume")
+
+
+def way_to_new_claim(state: PreflightState, same_volume: str = "") -> WayOut:
+    """Return how the replica gets a new claim; `same_volume` is reserved for that claim, and keeps its data."""
+    if state.findings.refused and not state.is_removed:
+        return WayOut(
+            sentence=f"resolve the other refusals, and plan again for the commands; do not delete {state.replica}:"
+            " its member would rejoin on an empty volume, without the writes that it has acknowledged"
+        )
+    steps = [delete_pod(state.namespace, state.replica)]
+    if state.claim and not state.claim["metadata"].get("deletionTimestamp"):
+        steps.insert(
+            0, kubectl(state.namespace, "delete", "pvc", state.claim["metadata"]["name"], "--wait=false")
+        )
+    if same_volume:
+        # Without the uid, the reference reserves the volume for the next claim of this name, and nothing reclaims it.
+        steps.insert(0, patch("", "pv", same_volume, {"spec": {"claimRef": {"uid": None}}}))
+    sentence = "let the StatefulSet create the pod and its claim again"
+    if not state.is_removed:
+        steps.insert(0, command_for_people(state, ["member", "remove", state.failed_member.id]))
+        sentence = f"remove the member, and only then {sentence}"
+    if not same_volume:
+        sentence = f"make sure that the claim's class has a volume to give; {sentence}"
+    return WayOut(sentence=sentence, commands=[" && ".join(steps)], afterwards="then start again")
+
+
+async def _check_other_claims(state: PreflightState) -> None:
+    templates = state.stateful_set["spec"].get("volumeClaimTemplates") or []
+    created = {f"{each['metadata']['name']}-{state.replica}" for each in templates}
+    for name in claims_of(new_pod(state.stateful_set, state.replica)):
+        if name == state.claim["metadata"]["name"]:
+            continue
+        claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
+        if claim is None and name not in created:
+            disproved(state, NAME, f"claim {name} does not exist", "create the claim")
+        elif claim is not None and (problem := claim_problem(claim)):
+            # Kubernetes binds a claim that waits for its pod, and the controller creates a deleted one again.
+            passes = _is_pending(claim) or (name in created and "deletionTimestamp" in claim["metadata"])
+            way_out = "make sure that the claim gets a volume on the node of the data"
+            if passes:
+                state.findings.warn(NAME, problem, way_out)
+            else:
+                disproved(state, NAME, problem, way_out)
+
+
+def _is_pending(claim: Object) -> bool:
+    return bool((claim.get("status") or {}).get("phase") == "Pending")

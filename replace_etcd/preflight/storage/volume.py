@@ -1,0 +1,133 @@
+"""The proof that the failed member's volume can take a new member: the wipe works, and leaves enough room.
+
+The preflight makes these checks in the trial Pod, so that they are part of the plan that a person approves. The utility
+Pod's step makes them again before the removal, also for volumes that no second Pod can mount.
+"""
+
+import uuid
+from dataclasses import dataclass
+
+from replace_etcd.cluster import AdminCluster, CommandResult, Object
+from replace_etcd.errors import CommandFailed
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, data_directory, log_directory
+from replace_etcd.kubernetes.pods.volume_contents import (
+    VolumeContents,
+    contents_command,
+    parse_contents,
+    size_in_words,
+)
+from replace_etcd.kubernetes.pods.wipe import (
+    NOT_DELETABLE,
+    REFUSALS,
+    TOOL_IS_MISSING,
+    TOOLS,
+    Mode,
+    why_not_wiped,
+    wipe_command,
+)
+from replace_etcd.models.plan import Check, ReplacementTarget, Verdict
+from replace_etcd.runtime.gather import gather
+
+WIPE, FILES, ROOM = "trial of the wipe", "files that are not etcd's", "room on the volume"
+ANOTHER_IMAGE = (
+    f"set REPLACE_ETCD_UTILITY_IMAGE to an image with {', '.join(TOOLS)} and etcdctl that runs as etcd's user"
+)
+EXEC_SECONDS = 30.0
+BESIDE_THE_DATABASE = 2 * 64_000_000 + 16 * 2**20
+"""What a joining member needs besides the database that it receives: etcd preallocates the current file of its log and
+the next one, and bbolt grows the database in steps of 16 MiB."""
+INODES = 16
+"""A member that has just joined has 8 files and directories."""
+
+
+@dataclass(frozen=True)
+class VolumeTrial:
+    """The checks, and the inode of `member/`; the inode is empty if the data directory has no `member/`."""
+
+    checks: list[Check]
+    member_inode: str = ""
+
+
+async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
+    """Try the wipe and read the volume, in a Pod of ours that mounts the volume."""
+    metadata = pod["metadata"]
+
+    async def execute(command: list[str]) -> CommandResult:
+        return await cluster.execute(
+            target.user_cluster, metadata["name"], CONTAINER, command, seconds=EXEC_SECONDS
+        )
+
+    trial, listing = await gather(
+        execute(wipe_command(target, Mode.TRY, uid=metadata["uid"], run=run, token=uuid.uuid4().hex)),
+        execute(contents_command(DATA, data_directory(target), log_directory(target))),
+    )
+    if trial.exit_code not in (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS):  # killed, for example
+        raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
+    if trial.exit_code != 0 and listing.exit_code != 0:
+        return VolumeTrial([_failed_trial(target, trial)])
+    contents = read_contents(listing, DATA)
+    wipe = _failed_trial(target, trial) if trial.exit_code else _passed_trial(target, contents)
+    return VolumeTrial(
+        [wipe, check_files(target, contents), check_room(target, contents)], trial.stdout.strip()
+    )
+
+
+def read_contents(answer: CommandResult, root: str) -> VolumeContents:
+    """Return what the listing has found; `CommandFailed` if it did not work."""
+    if answer.exit_code != 0:
+        raise CommandFailed("listing the volume", answer.exit_code, answer.stderr)
+    try:
+        return parse_contents(answer.stdout, root)
+    except ValueError as error:
+        raise CommandFailed("listing the volume", 0, str(error)) from error
+
+
+def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
+    evidence = f"the data directory on {target.claim} cannot be emptied: {why_not_wiped(answer)}"
+    ways_out = {
+        TOOL_IS_MISSING: ANOTHER_IMAGE,
+        NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
+    }
+    way_out = ways_out.get(answer.exit_code, "make the data directory a plain directory of the volume")
+    return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
+
+
+def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
+    """If the data directory were the wrong one, the wipe would succeed and have no effect."""
+    if contents.elsewhere.count and not target.is_removed:
+        evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
+        way_out = "let --data-dir name the directory that etcd uses, or move that data off the volume"
+        return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
+    return Check.of(
+        WIPE, Verdict.OK, f"the utility Pod's user can empty the data directory on {target.claim}"
+    )
+
+
+def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
+    """Name the files that the wipe deletes although they are not etcd's."""
+    if not contents.deleted.count:
+        return Check.of(FILES, Verdict.OK, "the data directory has only etcd's files")
+    evidence = f"these are deleted with the old data on {target.claim}: {contents.deleted}"
+    return Check.of(FILES, Verdict.WARN, evidence, "copy those that you need before the member is removed")
+
+
+def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
+    """Check that the new member fits. Once the old member is removed, an estimate must not keep the new one out."""
+    keeps = target.keeps_old_data
+    room = contents.free + (0 if keeps else contents.freed)
+    needed = target.database_bytes + BESIDE_THE_DATABASE
+    when = "beside the old data, which is kept" if keeps else "after the wipe"
+    evidence = (
+        f"{target.claim} has {size_in_words(room)} of {size_in_words(contents.size)} free {when}; the new member needs"
+        f" {size_in_words(needed)} for a database of {size_in_words(target.database_bytes)} and its log"
+    )
+    inodes = INODES if contents.free_inodes is None else contents.free_inodes
+    inodes += 0 if keeps else contents.freed_inodes
+    if room >= needed and inodes >= INODES:
+        return Check.of(ROOM, Verdict.OK, evidence)
+    if inodes < INODES:
+        evidence = f"{target.claim} has {inodes} free inodes {when}; the new member needs {INODES}"
+    if contents.staying.count:
+        evidence += f"; these stay on the volume: {contents.staying}"
+    way_out = f"expand claim {target.claim}, or move other files off the volume, then start again"
+    return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)

@@ -1,0 +1,33 @@
+"""Ends a process with its own exit code, although Temporal's SDK has native threads.
+
+If such a thread calls into Python while the interpreter shuts down, the process aborts with SIGABRT, about once in
+thirty times under load. A worker that has reported why it cannot start would then look like a crash. So this runs the
+exit functions, flushes the streams, and skips the shutdown of the interpreter.
+"""
+
+import atexit
+import logging
+import os
+import sys
+from collections.abc import Callable
+from typing import NoReturn
+
+
+def run_and_exit(main: Callable[[], int | None]) -> NoReturn:
+    """Run a main function and exit with its code; after an exception, print it and exit with 1."""
+    code: int | str | None
+    try:
+        code = main()
+    except SystemExit as request:
+        code = request.code
+    except Exception:  # printed as the interpreter would
+        sys.excepthook(*sys.exc_info())
+        code = 1
+    if isinstance(code, str):
+        sys.stderr.write(code + "\n")
+        code = 1
+    atexit._run_exitfuncs()
+    logging.shutdown()
+    for stream in (sys.stdout, sys.stderr):
+        stream.flush()
+    os._exit(code or 0)

@@ -1,0 +1,135 @@
+"""What a survey concludes from the members of one etcd; pure.
+
+The diagnosis decides; this module puts it into the survey's few words. Only the preflight checks everything.
+"""
+
+from collections.abc import Collection, Iterable
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.evidence import MemberEvidence
+from replace_etcd.etcd.etcdctl import NOBODY
+from replace_etcd.etcd.quorum import quorum, tolerance
+from replace_etcd.kubernetes.edits.stateful_set import is_below
+from replace_etcd.kubernetes.pods.member_pods import LONGEST_REASON, MemberPod
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.survey import (
+    Health,
+    Replacement,
+    SurveyedEtcd,
+    SurveyedMember,
+    SurveyRequest,
+)
+
+MOST_BYTES = 1_500_000
+"""Temporal takes results of at most 2 MiB, and the workflow's own has the same size."""
+
+
+def member_of(name: str, pod: MemberPod | None, nodes: dict[str, bool] | None) -> SurveyedMember:
+    """Return what Kubernetes knows of a member; `nodes` says which are Ready, if that may be read."""
+    if pod is None:
+        return SurveyedMember(pod=name, health=Health.FAILED, why="it has no pod")
+    why = _wrong_with_node(pod, nodes) or pod.why
+    health = Health.FAILED if why else Health.READY
+    return SurveyedMember(pod=name, health=health, node=pod.node, why=why, since=pod.since)
+
+
+def as_diagnosed(
+    member: SurveyedMember, evidence: MemberEvidence, diagnosis: EtcdDiagnosis
+) -> SurveyedMember:
+    """Correct what Kubernetes knows of a member by the diagnosis: Ready does not mean right, nor unready failed."""
+    found = diagnosis.of(member.pod)
+    if found is None and evidence.status is not None and evidence.status.leader_id == NOBODY:
+        return member.model_copy(update={"health": Health.FAILED, "why": "it follows no leader"})
+    if found is None:
+        return member if member.is_healthy else member.model_copy(update={"health": Health.ANSWERS})
+    health = (
+        Health.UNKNOWN if found.cause in (Cause.NOT_ASKED, Cause.BUSY, Cause.NOT_PROMOTED) else Health.FAILED
+    )
+    says_no_more = member.why and found.cause in (Cause.NODE_DOWN, Cause.UNEXPLAINED)
+    why = member.why if says_no_more else f"it {found.finding}"[:LONGEST_REASON]
+    return member.model_copy(update={"health": health, "why": why})
+
+
+def can_be_asked(pod: MemberPod | None, nodes: dict[str, bool] | None) -> bool:
+    """Whether etcd may answer although its pod is not Ready: the container runs, and its node is Ready."""
+    return pod is not None and pod.running and not pod.ready and not _wrong_with_node(pod, nodes)
+
+
+def _wrong_with_node(pod: MemberPod, nodes: dict[str, bool] | None) -> str:
+    if not pod.node or nodes is None or nodes.get(pod.node):
+        return ""
+    return "its node is not Ready" if pod.node in nodes else "its node is gone"
+
+
+def what_a_replacement_says(
+    members: Collection[SurveyedMember],
+    why_not: str,
+    other_revision: Collection[str],
+    diagnosis: EtcdDiagnosis | None = None,
+) -> tuple[Replacement, str]:
+    """Return the answer and its reason; `other_revision` are the Ready pods with an older template."""
+    failed, unknown = _count(members, Health.FAILED), _count(members, Health.UNKNOWN)
+    voters, pods = len(members), ", ".join(other_revision)
+    have_failed = f"{failed} of {voters} members have failed"
+    too_few = f"{have_failed}, {quorum(voters)} are needed for a quorum: bring one back, else restore"
+    changed = f"a rollout or a replacement is not finished: the template has changed since {pods} started"
+    cure, way_out = (diagnosis.cure, str(diagnosis.way_out or "")) if diagnosis else (None, "")
+    is_lost = cure is Cure.RESTORE if diagnosis else tolerance(voters, voters - failed) < 0
+    answers = [
+        (not members, Replacement.NOT_NEEDED, "its StatefulSet is scaled to 0"),
+        (is_lost, Replacement.RESTORE, too_few),
+        (cure is Cure.REPAIR, Replacement.REFUSED, f"it would not cure this; {way_out}"),
+        (not failed and not unknown, Replacement.NOT_NEEDED, ""),
+        (why_not, Replacement.REFUSED, why_not),
+        (
+            cure is Cure.UNKNOWN and not unknown,
+            Replacement.UNCLEAR,
+            "it is not known whether the quorum holds",
+        ),
+        (failed > 1, Replacement.REFUSED, f"{have_failed}: bring back all but one first"),
+        (unknown, Replacement.UNCLEAR, f"the health of {unknown} of {voters} members is not known"),
+        (cure is Cure.WAIT, Replacement.UNCLEAR, way_out),
+        (pods, Replacement.UNCLEAR, changed),
+        (True, Replacement.POSSIBLE, ""),
+    ]
+    return next((replacement, why) for holds, replacement, why in answers if holds)
+
+
+def with_other_revision(stateful_set: Object, pods: dict[str, MemberPod]) -> list[str]:
+    """Return the Ready pods that have another revision than the template, and that no partition protects."""
+    revision = (stateful_set.get("status") or {}).get("updateRevision")
+    strategy = stateful_set["spec"].get("updateStrategy") or {}
+    return [
+        name
+        for name, pod in pods.items()
+        if pod.ready and revision and pod.revision != revision and not is_below(name, strategy)
+    ]
+
+
+def _count(members: Iterable[SurveyedMember], health: Health) -> int:
+    return sum(member.health is health for member in members)
+
+
+def is_asked_for(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
+    """Whether the filters of the request let it through."""
+    if not request.failed and request.node is None:
+        return True
+    members = etcd.not_healthy if request.failed else etcd.members
+    return any(request.node in (None, each.node) for each in members)
+
+
+def by_danger(etcd: SurveyedEtcd) -> tuple[bool, int, str, str]:
+    """Order them: those with a failed member first, and of these the ones that bear the fewest further failures."""
+    voters = len(etcd.members)
+    spare = tolerance(voters, voters - len(etcd.not_healthy))
+    return etcd.replacement is Replacement.NOT_NEEDED, spare, etcd.namespace, etcd.name
+
+
+def cut(etcds: list[SurveyedEtcd], most_bytes: int = MOST_BYTES) -> list[SurveyedEtcd]:
+    """Return as many from the beginning as fit into one result of Temporal."""
+    size = 0
+    for number, etcd in enumerate(etcds):
+        size += len(etcd.model_dump_json().encode()) + 1
+        if size > most_bytes:
+            return etcds[:number]
+    return etcds

@@ -1,0 +1,171 @@
+"""The diagnosis of many etcds, from one reading of pods and nodes.
+
+A command in a pod takes CPU from its member, and hashing reads the whole database. So a survey of many etcds asks only
+the members whose pods run without being Ready, and reads the logs and Events of the failed ones. An etcd is examined
+as for a plan, with alarms and hashes, if the survey is of its namespace alone or if a member reports an alarm.
+"""
+
+import asyncio
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.collect import collect_member, now_of
+from replace_etcd.diagnosis.evidence import Evidence, Logs, MemberEvidence, NodeEvidence
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.errors import ClusterError, NotSent, Unreachable
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, answer_of
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
+from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
+from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.plan import EtcdctlAccess
+from replace_etcd.models.survey import Health, SurveyedEtcd, SurveyedMember
+from replace_etcd.preflight.credentials.etcd_access import NO_ENV, ReachedBy, other_accesses
+from replace_etcd.runtime.gather import gather
+from replace_etcd.settings import Settings
+from replace_etcd.survey.conclusions import (
+    as_diagnosed,
+    can_be_asked,
+    member_of,
+    what_a_replacement_says,
+    with_other_revision,
+)
+from replace_etcd.survey.one_etcd import examine_once
+from replace_etcd.toolbox import Toolbox
+
+ASKED_AT_ONCE = 32
+ANSWER_SECONDS = 3.0
+ALL_ANSWERS_SECONDS = 12.0
+"""For all members together: a survey of 500 etcd ends within 30 s, however many do not answer."""
+EXAMINATION_SECONDS = 8.0
+"""So much later the examination of a single etcd may end."""
+ALARM = "alarm:"
+"""In the errors of a member's status."""
+
+
+class EtcdSurvey:
+    """Judges one etcd after another by the same reading of pods and nodes, and shares the time for questions."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        etcd: EtcdClient,
+        pods: MemberPods,
+        nodes: dict[str, bool] | None,
+        tools: Toolbox | None = None,
+    ) -> None:
+        """Without `tools`, neither logs nor Events are read."""
+        self._settings = settings
+        self._etcd = etcd
+        self._pods = pods
+        self._nodes = nodes
+        self._tools = tools
+        self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
+        self._deadline = asyncio.get_running_loop().time() + ALL_ANSWERS_SECONDS
+        self.without_logs: set[str] = set()
+        """The namespaces in which the logs may not be read."""
+
+    async def read(self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False) -> SurveyedEtcd:
+        """Return its members' health, and what a replacement would say."""
+        names = pod_names(stateful_set)
+        pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
+        members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
+        diagnosis = None
+        if etcd.namespace not in self._pods.forbidden:
+            members = [member_of(name, pods.get(name), self._nodes) for name in names]
+            if not etcd.why_not and (thoroughly or not all(member.is_healthy for member in members)):
+                evidence = await self._evidence(etcd, stateful_set, members, thoroughly=thoroughly)
+                diagnosis = diagnose(evidence)
+                members = [
+                    as_diagnosed(*pair, diagnosis) for pair in zip(members, evidence.members, strict=True)
+                ]
+        other_revision = with_other_revision(stateful_set, pods)
+        replacement, why = what_a_replacement_says(members, etcd.why_not, other_revision, diagnosis)
+        return SurveyedEtcd(
+            namespace=etcd.namespace,
+            name=etcd.name,
+            members=members,
+            replacement=replacement,
+            why=why,
+            diagnosis=diagnosis if diagnosis and diagnosis.cure is not Cure.NONE_NEEDED else None,
+        )
+
+    async def _evidence(
+        self, etcd: HostedEtcd, stateful_set: Object, members: list[SurveyedMember], *, thoroughly: bool
+    ) -> Evidence:
+        evidence = await self._examined(stateful_set) if thoroughly else None
+        if evidence is None:
+            found = await gather(*(self._member(etcd, stateful_set, member) for member in members))
+            evidence = Evidence(
+                stateful_set, list(found), now_of(self._tools.cluster) if self._tools else datetime.now(UTC)
+            )
+            has_alarm = any(
+                ALARM in error for status in evidence.statuses.values() for error in status.errors
+            )
+            if has_alarm and not thoroughly:
+                evidence = await self._examined(stateful_set) or evidence
+        if any(member.logs.is_forbidden for member in evidence.members):
+            self.without_logs.add(etcd.namespace)
+        return evidence
+
+    async def _examined(self, stateful_set: Object) -> Evidence | None:
+        """Return the evidence of a plan; None if there is no time for it, or if no member may be asked."""
+        if self._tools is None:
+            return None
+        try:
+            async with asyncio.timeout_at(self._deadline + EXAMINATION_SECONDS), self._at_once:
+                evidence = await examine_once(self._tools, stateful_set)
+        except (TimeoutError, NotSent):
+            return None
+        # A pod that is Ready and could not be asked says more by its readiness.
+        members = [
+            replace(member, answer=None) if member.could_not_be_asked and is_ready(member.pod) else member
+            for member in evidence.members
+        ]
+        return replace(evidence, members=members)
+
+    async def _member(self, etcd: HostedEtcd, stateful_set: Object, member: SurveyedMember) -> MemberEvidence:
+        """Return what the lists say about a member, and more about one that has failed while there is time."""
+        pod = self._pods.pods.get((etcd.namespace, member.pod), MISSING)
+        node = None
+        if pod.node and self._nodes is not None:
+            node = NodeEvidence(
+                pod.node, self._nodes.get(pod.node, False), is_deleted=pod.node not in self._nodes
+            )
+        found = MemberEvidence(member.pod, etcd.container, pod.pod, node=node)
+        if member.is_healthy or (node and not node.is_ready):
+            return found
+        spec = stateful_set["spec"]["template"]["spec"]
+        try:
+            async with asyncio.timeout_at(self._deadline), self._at_once:
+                if can_be_asked(pod, self._nodes):
+                    container = spec["containers"][container_index(spec, etcd.container)]
+                    found = replace(found, answer=await self._answer(etcd.namespace, container, member.pod))
+                if self._tools is not None and not (found.status and found.status.is_healthy_voter):
+                    return await collect_member(self._tools.cluster, etcd.namespace, found)
+        except TimeoutError:
+            pass  # what is known so far is judged
+        except (ClusterError, Unreachable) as error:
+            return replace(found, logs=Logs(unread=str(error)))
+        return replace(found, logs=Logs(unread="there was no time to read it"))
+
+    async def _answer(self, namespace: str, container: Object, pod: str) -> CommandOutcome[MemberStatus]:
+        """Ask by the most likely access; if that one did not reach etcd, by all others that the container names."""
+
+        async def by(access: EtcdctlAccess) -> CommandOutcome[MemberStatus]:
+            place = ReachedBy(namespace, container["name"], access)
+            return await answer_of(partial(self._etcd.status, place, pod, seconds=ANSWER_SECONDS))
+
+        first, *_ = accesses(container, self._settings, namespace)
+        answer = await by(first)
+        if answer.kind is not OutcomeKind.FAILED and NO_ENV not in answer.words:
+            return answer
+        others = other_accesses(container, self._settings, namespace, answer.words)
+        answers = await gather(*(by(access) for access in others))
+        of_member = (OutcomeKind.OK, OutcomeKind.NOT_REACHABLE)
+        return next((each for kind in of_member for each in answers if each.kind is kind), answer)

@@ -1,0 +1,103 @@
+"""The worker lists etcd as far as its rights go, and says where they end."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities import discovery
+from activities.discovery import DiscoveryActivities
+from replace_etcd.cluster import Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
+from replace_etcd.settings import Settings
+from replace_etcd.survey.hosted_etcds import judged
+from tests.support import stateful_sets
+
+ALL = [stateful_sets.KUBECEPTION, stateful_sets.KAMAJI]
+
+
+async def discovered(
+    user_cluster: str | None = None,
+    *,
+    may_list: tuple[str | None, ...] = (),
+    may_get: bool = False,
+    **settings: Any,
+) -> DiscoveryResult:
+    """What a worker with these rights finds."""
+
+    def allow(allowed: bool) -> None:
+        if not allowed:
+            raise Forbidden(403, "Forbidden", "statefulsets")
+
+    async def pages(_: Any, namespace: str | None = None) -> AsyncIterator[list[Object]]:
+        allow(namespace in may_list)
+        for one in ALL:
+            yield [one]
+
+    async def get(_: Any, name: str, __: str) -> Object | None:
+        allow(may_get)
+        return next(one for one in ALL if one["metadata"]["name"] == name)
+
+    tools: Any = SimpleNamespace(
+        cluster=SimpleNamespace(pages=pages, get=get), settings=Settings.model_validate(settings)
+    )
+    request = DiscoveryRequest(user_cluster=user_cluster)
+    found: DiscoveryResult = await ActivityEnvironment().run(
+        DiscoveryActivities(tools).discover_etcd, request
+    )
+    return found
+
+
+@pytest.mark.parametrize(
+    ("given", "names", "note"),
+    [
+        ({"may_list": (None,)}, ["kamaji-etcd", "kube-etcd"], ""),
+        (
+            {},
+            [],
+            "may not be listed cluster-wide: grant the worker list of statefulsets, set REPLACE_ETCD_NAMESPACES",
+        ),
+        ({"may_list": ("tenant",), "namespaces": "tenant"}, ["kamaji-etcd", "kube-etcd"], ""),
+        (
+            {"may_get": True, "namespaces": "tenant"},
+            ["kube-etcd"],
+            "only StatefulSet kube-etcd may be read in tenant",
+        ),
+        ({"user_cluster": "tenant"}, [], "no StatefulSet may be read in tenant"),
+    ],
+)
+async def test_it_finds_what_it_may_see(given: dict[str, Any], names: list[str], note: str) -> None:
+    found = await discovered(**given)
+    assert [one.name for one in found.etcds] == names
+    assert [note in each for each in found.not_seen] == [True] * bool(note)
+
+
+async def test_a_fleet_is_cut_to_what_temporal_takes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(discovery, "MOST", 1)
+    found = await discovered(may_list=(None,))
+    assert len(found.etcds) == 1
+    assert found.not_seen == ["1 more are not listed: name a namespace with --user-cluster"]
+
+
+@pytest.mark.parametrize(
+    ("made", "why_not"),
+    [
+        (stateful_sets.KUBECEPTION, ""),
+        (
+            stateful_sets.stateful_set(args=["etcdctl member add $POD"]),
+            "container etcd runs `member add`",
+        ),
+        (stateful_sets.KAMAJI, ""),
+        (stateful_sets.stateful_set("db"), ""),
+    ],
+)
+def test_what_the_worker_does_not_support_is_no(made: Object, why_not: str) -> None:
+    etcd = read_etcd(made)
+    assert etcd is not None
+    assert judged(etcd, made).why_not == why_not

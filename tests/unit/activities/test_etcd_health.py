@@ -1,0 +1,213 @@
+"""The step of a survey: what it asks of Kubernetes, and which members it asks themselves."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities import etcd_health as survey
+from activities.etcd_health import SurveyActivities
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind, Object
+from replace_etcd.errors import Forbidden, OutcomeUnknown, Unreachable
+from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
+from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
+from replace_etcd.settings import Settings
+from tests.support.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
+
+HEADER = {"member_id": 1, "cluster_id": 2}
+STATUS = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 1}}])
+NO_LEADER = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 0}}])
+FATAL = '{"level":"fatal","caller":"etcdmain/etcd.go:1","msg":"discovery failed","error":"%s"}'
+SILENT = CommandResult("", "context deadline exceeded", 1)
+
+
+def pod(number: int, ready: str) -> Object:
+    """A pod whose container runs."""
+    container = {"name": "etcd", "state": {"running": {}}}
+    status = {"conditions": [{"type": "Ready", "status": ready}], "containerStatuses": [container]}
+    metadata = {"name": f"kube-etcd-{number}", "namespace": "tenant", "uid": f"uid-{number}"}
+    return {"metadata": metadata, "spec": {"nodeName": "n"}, "status": status}
+
+
+class Cluster:
+    """An admin cluster with one etcd, whose last member is not Ready."""
+
+    def __init__(
+        self, answer: Any = SILENT, forbidden: tuple[Kind, ...] = (), etcd: Object = KUBECEPTION
+    ) -> None:
+        self._etcd = etcd
+        self.last = pod(2, "False")
+        ready = {"type": "Ready", "status": "True"}
+        self.nodes: list[Object] = [{"metadata": {"name": "n"}, "status": {"conditions": [ready]}}]
+        self.log: str | Exception = ""
+        self.asked: list[str] = []
+        self._answer = answer
+        self._forbidden = forbidden
+
+    async def pages(self, kind: Kind, *_: Any, **__: Any) -> AsyncIterator[list[Object]]:
+        if kind in self._forbidden:
+            raise Forbidden(403, "Forbidden", kind.plural)
+        yield {
+            POD: [pod(0, "True"), pod(1, "True"), self.last],
+            NODE: self.nodes,
+        }.get(kind, [self._etcd])
+
+    async def get(self, kind: Kind, name: str, *_: str) -> Object:
+        on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}
+        affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
+        return {
+            CLAIM: {"metadata": {"name": name}, "spec": {"volumeName": "pv"}},
+            VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
+        }[kind]
+
+    async def find(self, *_: Any, **__: Any) -> list[Object]:
+        return []
+
+    async def read_log(self, *_: Any, **__: Any) -> str:
+        if isinstance(self.log, Exception):
+            raise self.log
+        return self.log
+
+    def now(self) -> None:
+        return None
+
+    async def execute(self, _: str, name: str, *__: Any, **___: Any) -> CommandResult:
+        self.asked.append(name)
+        if callable(self._answer):
+            return self._answer(*__)
+        if isinstance(self._answer, Exception):
+            raise self._answer
+        answer: CommandResult = self._answer
+        return answer
+
+
+async def surveyed(cluster: Cluster, **wanted: Any) -> SurveyResult:
+    tools: Any = SimpleNamespace(cluster=cluster, settings=Settings())
+    found: SurveyResult = await ActivityEnvironment().run(
+        SurveyActivities(tools).survey_etcd, SurveyRequest(**wanted)
+    )
+    return found
+
+
+@pytest.mark.parametrize(
+    ("answer", "health", "replacement"),
+    [
+        (SILENT, Health.FAILED, Replacement.POSSIBLE),
+        (CommandResult(STATUS, "", 0), Health.ANSWERS, Replacement.NOT_NEEDED),
+        (CommandResult(NO_LEADER, "", 0), Health.FAILED, Replacement.REFUSED),
+        (Unreachable("no answer"), Health.UNKNOWN, Replacement.UNCLEAR),
+    ],
+)
+async def test_only_a_member_that_runs_without_being_ready_is_asked(
+    answer: Any, health: Health, replacement: Replacement
+) -> None:
+    cluster = Cluster(answer)
+    (etcd,) = (await surveyed(cluster)).etcds
+    assert cluster.asked == ["kube-etcd-2"]
+    assert [member.health for member in etcd.members] == [Health.READY, Health.READY, health]
+    assert etcd.replacement is replacement
+
+
+@pytest.mark.parametrize(
+    ("log", "replacement", "words"),
+    [
+        (FATAL % "walpb: crc mismatch", Replacement.POSSIBLE, "its log is damaged"),
+        (
+            FATAL % "write /var/lib/etcd/.touch: no space left on device",
+            Replacement.REFUSED,
+            "its volume is full",
+        ),
+        (Forbidden(403, "Forbidden", "pods/log"), Replacement.POSSIBLE, "its log could not be read"),
+    ],
+)
+async def test_the_log_of_a_member_that_crashes_decides(log, replacement, words) -> None:
+    cluster = Cluster()
+    cluster.log = log
+    crashed = {
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+        "lastState": {"terminated": {"exitCode": 1}},
+    }
+    cluster.last["status"]["containerStatuses"][0] |= crashed
+    found = await surveyed(cluster)
+    (etcd,) = found.etcds
+    assert (etcd.replacement, cluster.asked) == (replacement, [])
+    assert ("CrashLoopBackOff" if isinstance(log, Forbidden) else words) in etcd.members[2].why
+    assert words in etcd.diagnosis.summary
+    assert any("get of pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
+
+
+async def test_a_member_is_asked_by_the_name_that_its_certificate_has() -> None:
+    """That of kcp names neither 127.0.0.1 nor localhost."""
+
+    def answer(_: str, command: list[str]) -> CommandResult:
+        if "--endpoints=https://kube-etcd-2:2379" in command:
+            return CommandResult(STATUS, "", 0)
+        return CommandResult("", "x509: cannot validate certificate for 127.0.0.1", 1)
+
+    urls = ("--listen-client-urls=https://0.0.0.0:2379", "--advertise-client-urls=https://$(POD):2379")
+    kcp = stateful_set(command=["etcd", *FLAGS, *urls])
+    (etcd,) = (await surveyed(Cluster(answer, etcd=kcp))).etcds
+    assert etcd.members[2].health is Health.ANSWERS
+
+
+async def test_a_member_is_asked_by_a_shell_where_its_image_has_no_env() -> None:
+    def answer(_: str, command: list[str]) -> CommandResult:
+        if command[0] == "env":
+            raise OutcomeUnknown('exec: "env": executable file not found in $PATH')
+        return CommandResult(STATUS, "", 0)
+
+    variables = [POD_NAME, {"name": "ETCDCTL_ENDPOINTS", "value": "https://etcd:2379"}]
+    (etcd,) = (await surveyed(Cluster(answer, etcd=stateful_set(env=variables)))).etcds
+    assert etcd.members[2].health is Health.ANSWERS
+
+
+@pytest.mark.parametrize("again", [True, False], ids=["created again", "gone"])
+@pytest.mark.parametrize("deleted", [True, False], ids=["node deleted", "node not Ready"])
+async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
+    again: bool, deleted: bool
+) -> None:
+    """The pod that was created again has no node, and a quota may keep it away: its volume is where it was."""
+    cluster = Cluster()
+    cluster.nodes += [] if deleted else [{"metadata": {"name": "gone"}, "status": {}}]
+    cluster.last = {"metadata": cluster.last["metadata"], "spec": {}}
+    if not again:
+        cluster.last["metadata"] = {"name": "another", "namespace": "tenant"}
+    (etcd,) = (await surveyed(cluster, node="gone", failed=True)).etcds
+    why = "gone" if deleted else "not Ready"
+    assert etcd.members[2].in_words == f"kube-etcd-2 on gone: its node is {why}"
+    assert etcd.replacement is Replacement.POSSIBLE
+
+
+async def test_it_says_what_it_may_not_read() -> None:
+    found = await surveyed(Cluster(forbidden=(POD, NODE)))
+    assert found.etcds[0].replacement is Replacement.UNCLEAR
+    assert found.not_seen[0] == "no pod may be read in tenant: grant the worker list of pods"
+    assert "nodes may not be listed" in found.not_seen[1]
+
+
+async def test_it_says_when_not_all_fit_into_the_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(survey, "cut", lambda _: [])
+    found = await surveyed(Cluster())
+    assert (found.etcds, found.seen) == ([], 1)
+    assert found.not_seen[0].startswith("1 more are not listed, the least endangered")
+
+
+async def test_a_large_collection_is_read_in_pages() -> None:
+    asked: list[dict[str, str]] = []
+
+    async def request(_: str, __: str, query: dict[str, str]) -> Any:
+        asked.append(dict(query))
+        following = {"continue": "next"} if len(asked) == 1 else {}
+        return {"metadata": following, "items": [len(asked)]}
+
+    cluster = KubernetesCluster(Configuration())
+    server: Any = SimpleNamespace(request=request)
+    cluster._server = server
+    assert [page async for page in cluster.pages(POD, labels="app=kube-etcd")] == [[1], [2]]
+    first = {"limit": "500", "labelSelector": "app=kube-etcd"}
+    assert asked == [first, {**first, "continue": "next"}]

@@ -1,0 +1,283 @@
+"""With authentication on, and no certificate of root in the etcd pods, a Pod of our own administers etcd."""
+
+import shlex
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import CommandFailed, NotSent, NotStarted
+from replace_etcd.etcd import client_pod, removal
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.pods.client_pod import client_pod_name
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Survivor, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.credentials.root_identity import (
+    check_client_secret,
+    choose_client_endpoint,
+    endpoint_of_each,
+    plan_client_pod,
+)
+from replace_etcd.preflight.members.survivors import may_administer
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.record.by_hand import instructions
+from replace_etcd.settings import Settings
+from tests.support import stateful_sets
+from tests.support.ready_pods import OF_ROOT, Cluster
+from tests.support.records import record
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
+
+NAME = client_pod_name(Settings())
+
+
+async def test_only_what_needs_root_runs_in_the_client_pod() -> None:
+    cluster = Cluster()
+    assert await cluster.run("member", "list", "-w", "json") == "kube-etcd-0"
+    assert cluster.pods == {}
+    assert await cluster.run("member", "remove", "b1") == NAME
+    command = cluster.ran[-1][1]
+    assert "--endpoints=https://kube-etcd-0.etcd:2379" in command
+    assert "--cert=/etc/replace-etcd/client/tls.crt" in command
+    assert await cluster.run("member", "remove", "b1", target=TARGET) == "kube-etcd-0"
+
+
+@pytest.mark.parametrize("words", [["member", "list", "-w", "json"], ["member", "remove", "b1"]])
+async def test_people_are_given_the_pod_and_the_command_that_the_worker_would_use(words):
+    cluster = Cluster()
+    pod = await cluster.run(*words)
+    typed = shlex.split(Survivors(cluster.tools).by_hand(OF_ROOT, "kube-etcd-0", words))
+    assert typed[typed.index("exec") + 1] == pod
+    by_hand, by_worker = (
+        [word for word in command if "-timeout=" not in word]
+        for command in (typed[typed.index("--") + 1 :], cluster.ran[-1][1].split())
+    )
+    assert by_hand == by_worker
+
+
+async def test_the_record_owns_it_so_that_both_are_deleted_together() -> None:
+    cluster = Cluster()
+    await cluster.run("member", "remove", "b1")
+    (owner,) = cluster.pods[NAME]["metadata"]["ownerReferences"]
+    assert (owner["kind"], owner["uid"]) == ("ConfigMap", "uid-record")
+    with pytest.raises(NotStarted, match="no record"):
+        await Cluster(record=False).run("member", "remove", "b1")
+
+
+async def test_one_that_has_ended_or_has_another_secret_is_created_again() -> None:
+    cluster = Cluster()
+    await cluster.run("user", "list")
+    cluster.pods[NAME]["status"] = {"phase": "Failed"}
+    assert await cluster.run("user", "list") == NAME
+    await cluster.run("user", "list", target=OF_ROOT.model_copy(update={"client_secret": "other"}))
+    volumes = {volume["name"]: volume for volume in cluster.pods[NAME]["spec"]["volumes"]}
+    assert volumes["client"]["secret"]["secretName"] == "other"
+
+
+async def test_a_pod_of_somebody_else_is_left_alone() -> None:
+    cluster = Cluster()
+    await cluster.run("user", "list")
+    del cluster.pods[NAME]["metadata"]["ownerReferences"]
+    with pytest.raises(NotStarted, match="did not create: delete it"):
+        await cluster.run("user", "list")
+    assert NAME in cluster.pods
+
+
+async def test_a_command_that_lacks_its_pod_was_certainly_not_sent() -> None:
+    with pytest.raises(NotStarted, match="ErrImagePull: no route to host; if the admin cluster cannot"):
+        await Cluster(pulls=False).run("member", "remove", "b1")
+
+
+async def test_no_change_is_sent_after_a_wait_in_which_the_lease_may_have_ended(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = Cluster(starts_after=30)
+    monkeypatch.setattr(client_pod, "time", SimpleNamespace(monotonic=lambda: cluster.now))
+    target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
+    with pytest.raises(NotSent, match="had to start first"):
+        await Survivors(cluster.tools).run_in_any(target, ["member", "remove", "b1"])
+    assert cluster.ran == []
+    await Survivors(cluster.tools).run_in_any(target, ["member", "remove", "b1"])
+    assert len(cluster.ran) == 1
+    cluster.pods.clear()
+    assert await cluster.run("user", "list") == NAME, "a question may wait"
+
+
+@pytest.mark.parametrize("phase", ["Running", "Pending"])
+@pytest.mark.parametrize("deleted", [{}, {"deletionTimestamp": "2026-01-01T00:00:00Z"}])
+async def test_a_pod_on_a_dead_node_is_replaced_at_once(phase: str, deleted: Object) -> None:
+    cluster = Cluster()
+    await cluster.run("user", "list")
+    pod = cluster.pods[NAME]
+    pod["metadata"] |= deleted
+    pod["spec"]["nodeName"] = "node-2"
+    pod["status"] = {"phase": phase}
+    cluster.dead_nodes = ["node-2"]
+    assert await cluster.run("user", "list") == NAME
+    assert cluster.pods[NAME]["metadata"]["uid"] != pod["metadata"]["uid"]
+
+
+async def test_a_pod_that_still_pulls_its_image_is_left_alone() -> None:
+    cluster = Cluster(pulls=False)
+    for _ in range(2):
+        with pytest.raises(NotStarted):
+            await cluster.run("user", "list")
+        cluster.pods[NAME]["spec"]["nodeName"] = "node-2"
+    assert cluster.created == 1
+
+
+async def test_what_became_of_a_removal_stays_unknown_if_the_pod_cannot_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """`NotSent` would be tried again for ever; people are asked instead."""
+    said: list[str] = []
+    monkeypatch.setattr(removal, "report_progress", said.append)
+    target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
+    assert not await removal.is_lost(Survivors(Cluster(record=False).tools), target)
+    assert "there is no record" in said[0]
+
+
+def survivors(*urls: str) -> list[Survivor]:
+    return [
+        Survivor(pod=f"db-{n}", pod_uid="", member_id=str(n), client_urls=[url]) for n, url in enumerate(urls)
+    ]
+
+
+def test_the_members_are_reached_by_their_pods_names() -> None:
+    assert (
+        endpoint_of_each(survivors("https://db-0.db:2379", "https://db-1.db:2379")) == "https://{pod}.db:2379"
+    )
+    assert endpoint_of_each(survivors("https://10.0.0.1:2379", "https://10.0.0.2:2379")) == ""
+
+
+@pytest.mark.parametrize(
+    ("made", "named", "secret"),
+    [
+        (stateful_sets.KAMAJI, None, "kamaji-etcd-root-client-certs"),
+        (stateful_sets.KAMAJI, "mine", "mine"),
+        (stateful_sets.KUBECEPTION, "{stateful_set}-root", "kube-etcd-root"),
+        (stateful_sets.KUBECEPTION, None, ""),
+    ],
+)
+async def test_the_secret_is_known_or_named_or_asked_for(
+    made: Object, named: str | None, secret: str
+) -> None:
+    etcd = ScriptedEtcd()
+    etcd.administers = False
+    request, tools = ReplacementRequest(user_cluster="user-cluster-1"), etcd.tools(client_secret=named)
+    state = PreflightState(tools, request, Findings(), stateful_set=made, container="etcd")
+    state.survivors = survivors("https://db-0.db:2379", "https://db-1.db:2379")
+    assert not await may_administer(state, Survivors(state.tools), "kube-etcd-0")
+    (check,) = state.findings.checks
+    assert (check.verdict, state.client_secret) == (Verdict.OK if secret else Verdict.REFUSE, secret)
+    assert secret in check.evidence if secret else "REPLACE_ETCD_CLIENT_SECRET" in check.way_out
+
+
+@pytest.mark.parametrize(
+    ("chosen", "secret", "said"),
+    [
+        ("one", "one", "a Pod with Secret one"),
+        ("kube-etcd-root", "kube-etcd-root", "a Pod with Secret kube-etcd-root"),
+        (None, "", "choose one with --client-secret: one, kube-etcd-root"),
+        ("other", "", "may not mount Secret other, only one, kube-etcd-root"),
+    ],
+)
+async def test_the_request_chooses_among_the_secrets_of_the_settings(
+    chosen: str | None, secret: str, said: str
+) -> None:
+    etcd = ScriptedEtcd()
+    etcd.administers = False
+    tools = etcd.tools(client_secret="one, {stateful_set}-root/password")
+    request = ReplacementRequest(user_cluster="user-cluster-1", client_secret=chosen)
+    state = PreflightState(
+        tools, request, Findings(), stateful_set=stateful_sets.KUBECEPTION, container="etcd"
+    )
+    state.survivors = survivors("https://db-0.db:2379", "https://db-1.db:2379")
+    check_client_secret(state)
+    await may_administer(state, Survivors(tools), "kube-etcd-0")
+    first = state.findings.checks[0]
+    assert (state.client_secret, state.client_password_key) == (
+        secret,
+        "password" if "root" in secret else "",
+    )
+    assert said in f"{first.evidence} {first.way_out}"
+    assert state.findings.refused is not bool(secret)
+
+
+async def test_an_unfinished_replacement_goes_on_with_the_secret_that_was_chosen() -> None:
+    request, tools = (
+        ReplacementRequest(user_cluster="user-cluster-1"),
+        ScriptedEtcd().tools(client_secret="one, two"),
+    )
+    state = PreflightState(
+        tools, request, Findings(), stateful_set=stateful_sets.KUBECEPTION, container="etcd"
+    )
+    state.survivors = survivors("https://db-0.db:2379", "https://db-1.db:2379")
+    state.record = record(target=TARGET.model_copy(update={"client_secret": "two"}))
+    assert plan_client_pod(state) == ""
+    assert state.client_secret == "two"
+
+
+async def test_a_secret_with_a_password_is_read_in_the_pod() -> None:
+    cluster = Cluster()
+    await cluster.run("user", "list", target=OF_ROOT.model_copy(update={"client_password_key": "password"}))
+    container = cluster.pods[NAME]["spec"]["containers"][0]
+    file = "/etc/replace-etcd/client/password"
+    assert container["env"] == [{"name": "ETCD_ROOT_PASSWORD_FILE", "value": file}]
+    command = cluster.ran[-1][1]
+    assert command.startswith("sh -c password=${ETCD_ROOT_PASSWORD:-$(cat")
+    assert "/etc/replace-etcd/client" not in command, "the certificate is the one of the etcd pods"
+
+
+async def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
+    """As where etcd does not even list its members: the way out must not be a setting that is set already."""
+    etcd = ScriptedEtcd()
+    etcd.administers = False
+    tools, request = etcd.tools(client_secret="root-certs"), ReplacementRequest(user_cluster="user-cluster-1")
+    state = PreflightState(
+        tools, request, Findings(), stateful_set=stateful_sets.KUBECEPTION, container="etcd"
+    )
+    assert not await may_administer(state, Survivors(tools), "kube-etcd-0")
+    (check,) = state.findings.checks
+    assert "common name root" in check.way_out
+    assert "CLIENT_SECRET" not in check.way_out
+
+
+@pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.ADDING])
+def test_where_only_root_may_administer_etcd_its_pod_runs_every_command(phase: Phase) -> None:
+    target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
+    words = instructions(record(phase=phase, furthest=phase, target=target), Settings())
+    assert subprocess.run(["sh", "-n"], input=words, text=True, check=False).returncode == 0
+    (execute,) = [line for line in words.splitlines() if line.startswith("etcdctl_in()")]
+    assert "exec etcd-utility-client -c etcdctl -- etcdctl" in execute
+    assert """'--endpoints=https://'"$pod"'.etcd:2379'""" in execute
+    steps = [
+        "delete pod etcd-utility-client",
+        "create -f -",
+        "pod/etcd-utility-client",
+        "# 4. List the members",
+    ]
+    assert sorted(steps, key=words.index) == steps
+    assert "\nif " not in words[words.index("# 3.") : words.index("# 4.")], (
+        "one that is not Ready is replaced"
+    )
+
+
+async def test_a_client_url_that_does_not_answer_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def status(_self, _place, pod, *, endpoint, seconds):
+        assert pod not in endpoint, "a member's own name may resolve in its own pod only"
+        if endpoint.endswith(":2369"):
+            raise CommandFailed("etcdctl endpoint status", 1, "connection refused")
+
+    monkeypatch.setattr(Survivors, "status", status)
+    state = PreflightState(
+        Cluster().tools, ReplacementRequest(user_cluster="db"), Findings(), client_secret="root"
+    )
+    state.survivors = [
+        each.model_copy(update={"client_urls": [f"https://{each.pod}.db:{port}" for port in (2369, 2379)]})
+        for each in TARGET.survivors
+    ]
+    await choose_client_endpoint(state)
+    assert state.client_endpoint == "https://{pod}.db:2379"

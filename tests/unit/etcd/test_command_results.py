@@ -1,0 +1,104 @@
+"""What a tool said, and whether a member was asked: the texts are those of real etcdctl and of API servers."""
+
+import json
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import (
+    CommandFailed,
+    ConnectionLost,
+    Forbidden,
+    NotStarted,
+    ReplacementError,
+    Unreachable,
+)
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import OutcomeKind, kind_of, words_of
+from replace_etcd.preflight.credentials.etcd_access import OTHERWISE, way_out
+
+FAILED, NOT_REACHABLE, UNKNOWN = OutcomeKind.FAILED, OutcomeKind.NOT_REACHABLE, OutcomeKind.UNKNOWN
+TIMED_OUT = "Failed to get the status of endpoint https://127.0.0.1:2379 (context deadline exceeded)"
+
+
+def printed(reason, last=TIMED_OUT):
+    """What etcdctl 3.5 and 3.6 print: the cause in a line of their log, and the time-out below it."""
+    error = f'rpc error: code = DeadlineExceeded desc = latest balancer error: connection error: desc = "{reason}"'
+    entry = {"level": "warn", "msg": "retrying of unary invoker failed", "attempt": 0, "error": error}
+    return f"{json.dumps(entry)}\n{last}\n"
+
+
+SHADOWED = json.dumps(
+    {
+        "level": "fatal",
+        "msg": "conflicting environment variable is shadowed by corresponding command-line flag",
+        "environment-variable": "ETCDCTL_CERT",
+        "stacktrace": "go.etcd.io/etcd\n" * 100,
+    }
+)
+NAMES = "x509: certificate is valid for kube-etcd-0, not 127.0.0.1"
+
+
+@pytest.mark.parametrize(
+    ("output", "kind", "says", "mends"),
+    [
+        (
+            printed("transport: dial tcp 127.0.0.1:2379: connect: connection refused"),
+            NOT_REACHABLE,
+            "refused",
+            "",
+        ),
+        ("context deadline exceeded", NOT_REACHABLE, "context deadline exceeded", ""),
+        (printed(f"transport: authentication handshake failed: {NAMES}"), FAILED, NAMES, "CLIENT_ENDPOINT"),
+        (
+            printed("transport: dial tcp: lookup etcd: no such host"),
+            FAILED,
+            "no such host",
+            "CLIENT_ENDPOINT",
+        ),
+        (
+            "Error: open /c/etcd.crt: no such file or directory",
+            FAILED,
+            "open /c/etcd.crt",
+            "CERTIFICATE_FILE",
+        ),
+        (SHADOWED, FAILED, "command-line flag: ETCDCTL_CERT", OTHERWISE),
+    ],
+)
+def test_a_member_that_was_not_asked_is_told_from_one_that_does_not_answer(output, kind, says, mends):
+    with pytest.raises(CommandFailed) as caught:
+        output_of("etcdctl endpoint status", CommandResult("", output, 1))
+    assert kind_of(caught.value) is kind
+    assert says in str(caught.value)
+    assert "stacktrace" not in str(caught.value)
+    assert mends in way_out([str(caught.value)])
+
+
+RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pods/exec" in API group ""'
+
+
+@pytest.mark.parametrize(
+    ("error", "kind", "mends"),
+    [
+        (NotStarted(f"exec was refused with 403: {RIGHT}"), FAILED, "deploy/kubernetes/rbac.yaml"),
+        (
+            NotStarted('exec was refused with 400: admission webhook "x" denied the request'),
+            FAILED,
+            "admit exec",
+        ),
+        (NotStarted("exec was refused with 403: <html>Proxy</html>"), FAILED, "WebSockets"),
+        (Forbidden(403, "Forbidden", RIGHT), FAILED, "deploy/kubernetes/rbac.yaml"),
+        (ConnectionLost('(exec was refused with 500: container not found ("etcd"))'), NOT_REACHABLE, ""),
+        (ConnectionLost("Hostname mismatch, certificate is not valid for 'x'"), UNKNOWN, "tls-server-name"),
+        (Unreachable("GET /api: no answer"), UNKNOWN, OTHERWISE),
+    ],
+)
+def test_an_exec_that_is_refused_says_nothing_of_the_member(
+    error: ReplacementError, kind: OutcomeKind, mends: str
+) -> None:
+    assert kind_of(error) is kind
+    assert mends in way_out([str(error)])
+
+
+def test_what_is_said_in_plain_words_stays_as_it_is():
+    assert words_of("  Error: etcdserver: permission denied\n") == "Error: etcdserver: permission denied"

@@ -1,0 +1,52 @@
+"""A survivor that takes a peer for disconnected refuses `member add`, whatever the others see."""
+
+from unittest.mock import AsyncMock
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import OutcomeUnknown
+from replace_etcd.etcd import joining
+from replace_etcd.etcd.survivors import Survivors
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
+
+
+class AfterTheRemoval(ScriptedEtcd):
+    def __init__(self, refusing):
+        super().__init__()
+        self.refusing = refusing
+        for member in self.members:
+            member.listed.remove(11)
+
+    async def execute(self, namespace, pod, container, command, *, seconds):
+        if "add" not in command:
+            return await super().execute(namespace, pod, container, command, seconds=seconds)
+        if pod in self.refusing:
+            return CommandResult("", "Error: etcdserver: unhealthy cluster\n", 1)
+        for member in self.members:
+            member.listed.append(11)
+        return CommandResult("", "", 0)
+
+    async def add(self):
+        tools = self.tools()
+        return await joining.add_until_listed(tools, Survivors(tools), AsyncMock(), TARGET)
+
+
+async def test_the_next_survivor_is_asked(monkeypatch):
+    reports = []
+    monkeypatch.setattr(joining, "report_progress", reports.append)
+    added = await AfterTheRemoval({"kube-etcd-0"}).add()
+    assert added.member_id == "b"
+    assert reports == ["etcd does not accept the new member yet: Error: etcdserver: unhealthy cluster"]
+
+
+async def test_if_all_refuse_the_error_has_the_words_of_etcd(monkeypatch):
+    def time_is_over(_):
+        raise TimeoutError
+
+    monkeypatch.setattr(joining, "report_progress", time_is_over)
+    with pytest.raises(
+        OutcomeUnknown, match="kube-etcd-1 within 60 s: Error: etcdserver: unhealthy cluster; check"
+    ):
+        await AfterTheRemoval({"kube-etcd-0", "kube-etcd-2"}).add()

@@ -1,0 +1,108 @@
+"""Where `etcdctl` finds its endpoint and its files in containers as people write them."""
+
+import pytest
+
+from activities.data_directory import belongs_to_member
+from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
+from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access
+from replace_etcd.settings import Settings
+
+FLAGS = ["--trusted-ca-file=/tls/ca.pem", "--cert-file=/tls/server.pem", "--key-file=/tls/server-key.pem"]
+URLS = ["--listen-client-urls=https://0.0.0.0:2379", "--advertise-client-urls=https://$(POD_NAME).etcd:2379"]
+POD_NAME = {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
+VENDORS = "/etcd.local.config/certificates"
+
+
+def container(*args, variables=None, **fields):
+    env = [POD_NAME, *({"name": name, "value": value} for name, value in (variables or {}).items())]
+    return {"name": "etcd", "args": list(args), "env": env, **fields}
+
+
+def first(found, **settings):
+    return accesses(found, Settings(**settings), "space")[0]
+
+
+def test_a_container_that_says_nothing_is_reached_as_the_vendor_documents():
+    assert first(container()) == documented_access(Settings())
+    assert documented_access(Settings()).key == f"{VENDORS}/etcd.key"
+
+
+def test_the_loopback_comes_first_and_the_name_of_the_pod_last():
+    found = accesses(container(*URLS), Settings(), "space")
+    hosts = ["127.0.0.1", "localhost", "{pod}.etcd"]
+    assert [each.endpoint for each in found] == [f"https://{host}:2379" for host in hosts]
+    assert found[-1].endpoint_in("etcd-2") == "https://etcd-2.etcd:2379"
+
+
+def test_a_name_that_all_members_share_is_no_endpoint_of_one():
+    shared = container(
+        "--listen-client-urls=https://$(POD_IP):2379", "--advertise-client-urls=https://etcd:2379"
+    )
+    assert [each.endpoint for each in accesses(shared, Settings(), "space")] == ["https://127.0.0.1:2379"]
+
+
+PROBE = {
+    "exec": {
+        "command": ["/bin/sh", "-c", "etcdctl --cacert=/p/ca --cert=/p/crt --key=/p/key endpoint health"]
+    }
+}
+
+
+@pytest.mark.parametrize(
+    ("found", "settings", "cert"),
+    [
+        (container(*FLAGS), {}, "/tls/server.pem"),
+        (container(*FLAGS, readinessProbe=PROBE), {}, "/p/crt"),
+        (
+            container(
+                *FLAGS, readinessProbe=PROBE, variables={"ETCDCTL_CERT": "/v/crt", "ETCDCTL_KEY": "/v/key"}
+            ),
+            {},
+            "/v/crt",
+        ),
+        (container(*FLAGS), {"certificate_file": "/mine.crt"}, "/mine.crt"),
+        (container(*FLAGS), {"certificates_directory": "/mine"}, "/mine/etcd.crt"),
+        (container("--cert-file=/tls/without-key.pem"), {}, f"{VENDORS}/etcd.crt"),
+    ],
+)
+def test_files_come_from_settings_variables_probes_and_flags_in_this_order(found, settings, cert):
+    assert first(found, **settings).cert == cert
+
+
+def test_variables_in_the_way_are_cleared_and_credentials_are_kept():
+    variables = {"ETCDCTL_CERT": "/v/crt", "ETCDCTL_API": "3", "ETCDCTL_USER": "root:secret"}
+    access = first(container(variables=variables))
+    command = etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)
+    assert command[:4] == ["env", "-uETCDCTL_CERT", "-uETCDCTL_API", "etcdctl"]
+    assert "-uETCDCTL_CACERT" in etcdctl([], first(container(envFrom=[{}])), endpoint="", seconds=5)
+
+
+def test_without_tls_no_file_is_named():
+    access = first(container("--listen-client-urls=http://127.0.0.1:2379", *FLAGS))
+    command = etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)
+    assert [word for word in command if "/tls/" in word] == []
+
+
+def test_the_volumes_of_the_files_are_mounted_as_in_the_container():
+    mounts = [
+        {"name": name, "mountPath": path} for name, path in (("ca", "/tls/ca"), ("own", "/tls"), ("d", "/d"))
+    ]
+    volumes = [
+        {"name": "ca", "configMap": {"name": "authority"}},
+        {"name": "own", "secret": {"secretName": "etcd-tls"}},
+        {"name": "d", "emptyDir": {}},
+    ]
+    access = documented_access(
+        Settings(ca_file="/tls/ca/ca.crt", certificate_file="/tls/crt", key_file="/d/key")
+    )
+    found = certificate_volumes({"spec": {"volumes": volumes}}, container(volumeMounts=mounts), access)
+    assert [each["mount"]["mountPath"] for each in found] == ["/tls/ca", "/tls"]
+    assert secrets_of(found) == ["etcd-tls"]
+
+
+def test_a_log_of_etcd_says_to_which_member_it_belongs():
+    """The beginning of one that etcd 3.5.35 has written for member 17557216a9c7fdef."""
+    log = bytes.fromhex("1a1508effb9fceeac2dcaa171082a0f3c0dedfe2a3c001000e")
+    assert belongs_to_member(log, "17557216a9c7fdef")
+    assert not belongs_to_member(log, "17557216a9c7fdee")

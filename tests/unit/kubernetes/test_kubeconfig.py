@@ -1,0 +1,71 @@
+"""Several files as one, as kubectl reads them, and in one sentence what is wrong with them."""
+
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from replace_etcd.kubernetes.client.admin_cluster import ConfigException
+from replace_etcd.kubernetes.client.kubeconfig import read_kubeconfig
+
+
+def section(kind: str, **entries: Any) -> list[dict[str, Any]]:
+    return [{"name": name, kind: values} for name, values in entries.items()]
+
+
+def written(file: Path, current: str = "", **content: Any) -> Path:
+    file.parent.mkdir(exist_ok=True)
+    file.write_text(yaml.safe_dump({"current-context": current, **content}))
+    return file
+
+
+def joined(*files: Path) -> str:
+    return os.pathsep.join(map(str, files))
+
+
+def test_the_first_file_that_has_something_decides(tmp_path: Path) -> None:
+    first = written(
+        tmp_path / "first",
+        users=section("user", ops={"token": "one"}),
+        contexts=None,
+        clusters=section("cluster", admin={"server": "https://one"}),
+    )
+    second = written(
+        tmp_path / "second",
+        "prod",
+        users=section("user", ops={"token": "two", "as": "somebody"}, dev={"token": "three"}),
+        contexts=section("context", prod={"cluster": "admin", "user": "ops"}),
+    )
+    third = written(tmp_path / "third", "other")
+    merged = read_kubeconfig(joined(first, tmp_path / "missing", second, third, first))
+    assert merged.current == "prod"
+    assert merged.users["ops"].values == {"token": "one"}
+    assert merged.users["dev"].text("token") == "three"
+    assert merged.cluster_of(merged.context(None)).text("server") == "https://one"
+
+
+def test_a_path_is_relative_to_its_own_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    written(tmp_path / "there" / "config", users=section("user", ops={"tokenFile": "secret/token"}))
+    monkeypatch.chdir(tmp_path)
+    assert read_kubeconfig("there/config").users["ops"].path("tokenFile") == tmp_path / "there/secret/token"
+
+
+def test_what_is_wrong_is_said_with_the_way_out(tmp_path: Path) -> None:
+    contexts = section("context", a={"cluster": "gone"}, b={})
+    file = written(tmp_path / "config", contexts=contexts)
+    found = read_kubeconfig(str(file))
+    wrong_yaml, wrong_content = tmp_path / "yaml", tmp_path / "content"
+    wrong_yaml.write_text("clusters: [")
+    wrong_content.write_text("users: [{name: ann, user: token}]")
+    for sentence, call in {
+        "has no current context: set REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: found.context(None),
+        "has no context c: set REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: found.context("c"),
+        "names the cluster 'gone', which no file of": lambda: found.cluster_of(found.context("a")),
+        "names no file that exists": lambda: read_kubeconfig(str(tmp_path / "missing")),
+        "yaml is not valid YAML": lambda: read_kubeconfig(str(wrong_yaml)),
+        "content is not a kubeconfig": lambda: read_kubeconfig(str(wrong_content)),
+    }.items():
+        with pytest.raises(ConfigException, match=sentence):
+            call()

@@ -1,0 +1,72 @@
+"""Our Pods take from etcd's template what admission and scheduling ask for."""
+
+import pytest
+
+from replace_etcd.kubernetes.pods.client_pod import client_pod
+from replace_etcd.kubernetes.pods.pod_fields import pod_fields, resource_choices
+from replace_etcd.kubernetes.pods.trial_pod import trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod, why_not_ready
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.plan import plan_of
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.settings import Settings
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
+
+TAKEN = {
+    "serviceAccountName": "etcd",
+    "priorityClassName": "high",
+    "runtimeClassName": "kata",
+    "hostUsers": False,
+}
+OF_TEMPLATE = TARGET.model_copy(
+    update={
+        "pod_fields": pod_fields({**TAKEN, "hostNetwork": True, "subdomain": "etcd"}),
+        "security_contexts": {"pod": {"runAsNonRoot": True}, "container": {"readOnlyRootFilesystem": True}},
+        "image_user": 1001,
+        "resources": {"requests": {"cpu": "0"}},
+        "database_bytes": 4096,
+    }
+)
+
+
+@pytest.mark.parametrize(
+    "manifest",
+    [
+        utility_pod(OF_TEMPLATE, Settings(), "run", 1),
+        trial_pod(OF_TEMPLATE, Settings()),
+        client_pod(OF_TEMPLATE, Settings(), {"metadata": {"name": "record", "uid": "uid"}}),
+    ],
+    ids=["utility", "trial", "client"],
+)
+def test_every_pod_has_the_fields_of_the_template(manifest):
+    spec = manifest["spec"]
+    assert TAKEN.items() <= spec.items()
+    assert not {"hostNetwork", "subdomain"} & set(spec)
+    assert (spec["securityContext"], spec["automountServiceAccountToken"]) == ({"runAsNonRoot": True}, False)
+    assert spec["containers"][0]["securityContext"] == {"readOnlyRootFilesystem": True, "runAsUser": 1001}
+    assert spec["containers"][0]["resources"] == {"requests": {"cpu": "0"}}
+
+
+def test_the_pins_that_an_approval_binds_are_those_of_the_earlier_release():
+    state = PreflightState(
+        ScriptedEtcd().tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings()
+    )
+    plan = plan_of(state, OF_TEMPLATE)
+    assert plan.target.model_dump_json() == TARGET.model_dump_json()
+    assert plan.target_for_steps(plan.target) == OF_TEMPLATE
+
+
+def test_resources_begin_with_zero_follow_a_limit_range_and_end_with_etcds_own():
+    own = {"requests": {"cpu": "2", "memory": "4Gi"}, "limits": {"memory": "8Gi", "ephemeral-storage": "1Mi"}}
+    first, *_, last = resource_choices({}, {"resources": own})
+    assert (first, last) == ({"requests": {"cpu": "0", "memory": "0"}, "limits": {"memory": "8Gi"}}, own)
+    said = "[minimum memory usage per Container is 1Gi, but request is 0, maximum cpu usage per Pod is 100m.  No limit"
+    modest = resource_choices({}, {"resources": own}, said)[1]
+    assert modest == {"requests": {"cpu": "0", "memory": "1Gi"}, "limits": {"cpu": "100m", "memory": "1Gi"}}
+    assert resource_choices({}, {})[0] == {}
+
+
+def test_a_pod_that_is_not_scheduled_says_why():
+    condition = {"type": "PodScheduled", "reason": "Unschedulable", "message": "1 Too many pods"}
+    assert why_not_ready({"status": {"conditions": [condition]}}) == "Unschedulable: 1 Too many pods"

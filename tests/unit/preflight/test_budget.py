@@ -1,0 +1,104 @@
+"""The budget of the etcd pods is known by its name in the settings, or by what it selects."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from replace_etcd.cluster import PDB, Kind, Object
+from replace_etcd.errors import Forbidden, NotYet
+from replace_etcd.models.plan import Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.stateful_set.budget import check_budget, must_keep_quorum
+from replace_etcd.settings import Settings
+from tests.support import stateful_sets
+from tests.support.recheck import TARGET, still
+
+WEB: Object = {"metadata": {"name": "web-1", "labels": {"app": "web"}}}
+
+
+def budget(name: str, selector: Object | None) -> Object:
+    return {"metadata": {"name": name}, "spec": {"maxUnavailable": 1, "selector": selector}}
+
+
+async def preflight_result(made: Object, *budgets: Object, may_list: bool = True) -> PreflightState:
+    """What the preflight finds beside one pod of the StatefulSet and one of something else."""
+    made = made | {"metadata": made["metadata"] | {"uid": "sts"}}
+    member = {"metadata": {"labels": made["metadata"]["labels"], "ownerReferences": [{"uid": "sts"}]}}
+
+    async def get(_: Kind, name: str, __: str) -> Object | None:
+        return next((one for one in budgets if one["metadata"]["name"] == name), None)
+
+    async def find(kind: Kind, _: str) -> list[Object]:
+        if not may_list:
+            raise Forbidden(403, "Forbidden", "poddisruptionbudgets")
+        return list(budgets) if kind is PDB else [member, WEB]
+
+    tools: Any = SimpleNamespace(cluster=SimpleNamespace(get=get, find=find), settings=Settings())
+    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings(), stateful_set=made)
+    await check_budget(state)
+    return state
+
+
+OWN = budget("of-etcd", {"matchExpressions": [{"key": "app", "operator": "In", "values": ["kamaji-etcd"]}]})
+
+
+@pytest.mark.parametrize(
+    ("made", "budgets", "name", "is_there"),
+    [
+        (stateful_sets.KUBECEPTION, [budget("kube-etcd-pdb", {}), OWN], "kube-etcd-pdb", True),
+        (stateful_sets.KAMAJI, [OWN, budget("web", {"matchLabels": {"app": "web"}})], "of-etcd", True),
+        (stateful_sets.KAMAJI, [budget("for-all", {}), budget("for-none", None)], "kamaji-etcd-pdb", False),
+        (stateful_sets.KAMAJI, [OWN, OWN], "kamaji-etcd-pdb", False),
+    ],
+)
+async def test_it_is_the_one_for_the_etcd_pods_alone(
+    made: Object, budgets: list[Object], name: str, is_there: bool
+) -> None:
+    state = await preflight_result(made, *budgets)
+    assert (state.pdb_name, state.pdb is not None) == (name, is_there)
+
+
+@pytest.mark.parametrize("may_list", [True, False])
+@pytest.mark.parametrize(
+    ("made", "verdict"), [(stateful_sets.KUBECEPTION, Verdict.WARN), (stateful_sets.KAMAJI, Verdict.OK)]
+)
+async def test_only_the_runbooks_etcd_is_expected_to_have_one(
+    made: Object, verdict: Verdict, may_list: bool
+) -> None:
+    state = await preflight_result(made, may_list=may_list)
+    (check,) = state.findings.checks
+    assert check.verdict is verdict
+    assert "a temporary one protects the survivors" in check.evidence
+
+
+@pytest.mark.parametrize(
+    ("spec", "status", "protects"),
+    [
+        ({}, {"desiredHealthy": 2, "observedGeneration": 3}, True),
+        ({}, {"desiredHealthy": 1, "observedGeneration": 3}, False),
+        ({}, {"desiredHealthy": 2, "observedGeneration": 2}, False),
+        (
+            {"unhealthyPodEvictionPolicy": "AlwaysAllow"},
+            {"desiredHealthy": 2, "observedGeneration": 3},
+            False,
+        ),
+        (None, None, False),
+    ],
+)
+async def test_a_budget_that_has_to_stay_must_keep_a_quorum(
+    spec: Object | None, status: Object | None, protects: bool
+) -> None:
+    etcd, target = still(), TARGET.model_copy(update={"is_reconciled": True})
+    if spec is not None:
+        found = {"metadata": {"generation": 3}, "spec": spec, "status": status}
+        etcd.objects[PDB.plural, target.pdb] = found
+    if protects:
+        await must_keep_quorum(etcd.tools(), target)
+        return
+    with pytest.raises(NotYet, match="does not keep 2 pods of etcd Ready"):
+        await must_keep_quorum(etcd.tools(), target)
+    await must_keep_quorum(etcd.tools(), target.model_copy(update={"is_removed": True}))

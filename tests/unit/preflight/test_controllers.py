@@ -1,0 +1,202 @@
+"""An etcd whose members something else replaces is refused by that name, before anything else is read."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from replace_etcd.cluster import STATEFUL_SET, Kind, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.objects import check_objects
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
+from replace_etcd.settings import Settings
+from tests.support import stateful_sets
+from tests.support.records import record
+from tests.support.script import TARGET
+
+
+def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
+    """A worker's tools in an admin cluster with these StatefulSets."""
+
+    async def get(kind: Kind, name: str, _: str) -> Object | None:
+        found = there if kind is STATEFUL_SET else ()
+        return next((one for one in found if one["metadata"]["name"] == name), None)
+
+    async def find(kind: Kind, *_: Any, **__: Any) -> list[Object]:
+        if kind is not STATEFUL_SET:
+            return []
+        if not may_list:
+            raise Forbidden(403, "Forbidden", "statefulsets may not be listed")
+        return list(there)
+
+    return SimpleNamespace(
+        cluster=SimpleNamespace(get=get, find=find), settings=Settings.model_validate(settings)
+    )
+
+
+def created(made: Object) -> Object:
+    """With what the API server adds."""
+    added = {"uid": made["metadata"]["name"], "creationTimestamp": "2026-07-01T12:00:00+00:00"}
+    return made | {"metadata": made["metadata"] | added}
+
+
+async def refusal(*there: Object, may_list: bool = True, named: str | None = None, **settings: str) -> Check:
+    """The only refusal about a namespace with these StatefulSets."""
+
+    tools = tools_for(*there, may_list=may_list, **settings)
+    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant", stateful_set=named), Findings())
+    await check_objects(state)
+    (check,) = (check for check in state.findings.checks if check.verdict is Verdict.REFUSE)
+    assert not state.findings.may_go_on
+    return check
+
+
+@pytest.mark.parametrize(
+    ("made", "evidence", "own_way"),
+    [
+        (
+            stateful_sets.HYPERSHIFT,
+            "HyperShift manages tenant/etcd: owner HostedControlPlane tenant (hypershift.openshift.io),"
+            " init container reset-member",
+            "delete the pod and its claim",
+        ),
+        (
+            stateful_sets.ETCD_DRUID,
+            "Gardener's etcd-druid manages tenant/etcd-main: owner Etcd tenant (druid.gardener.cloud)",
+            "leave it to the sidecar backup-restore",
+        ),
+        (
+            stateful_sets.COZYSTACK,
+            "Cozystack's etcd-operator manages tenant/etcd: owner EtcdCluster tenant (etcd.aenix.io)",
+            "replace the member by hand",
+        ),
+    ],
+)
+async def test_an_operator_is_named_with_its_own_way(made: Object, evidence: str, own_way: str) -> None:
+    """Also where the settings have another name, which the namespace lacks."""
+    check = await refusal(made)
+    assert (check.name, check.evidence) == ("who replaces members", evidence)
+    assert check.way_out.startswith(f"its own way: {own_way}")
+
+
+@pytest.mark.parametrize(
+    ("made", "evidence"),
+    [
+        (
+            stateful_sets.KUBECEPTION,
+            "replace-etcd, which also adds the new one (kubeception: name kube-etcd)",
+        ),
+        (
+            stateful_sets.KAMAJI,
+            "replace-etcd, which also adds the new one (Kamaji: label app.kubernetes.io/name: kamaji-etcd)",
+        ),
+        (stateful_sets.stateful_set("db"), "replace-etcd, which also adds the new one (no known product)"),
+        (
+            stateful_sets.BITNAMI,
+            "bitnami/etcd adds members by itself in tenant/etcd: variable ETCD_ON_K8S;"
+            " it adds the new one, and replace-etcd does the rest",
+        ),
+    ],
+)
+def test_the_plan_says_who_adds_the_new_member(made: Object, evidence: str) -> None:
+    state = PreflightState(tools_for(made), ReplacementRequest(user_cluster="tenant"), Findings())
+    assert not refuse_if_others_replace(state, made)
+    (check,) = state.findings.checks
+    assert (check.name, check.verdict, check.evidence) == ("who replaces members", Verdict.OK, evidence)
+
+
+@pytest.mark.parametrize(("product", "refused"), [("KAMAJI", False), ("KUBECEPTION", True)])
+async def test_only_the_vendor_s_etcd_needs_the_vendor_s_object(product: str, refused: bool) -> None:
+    """Other products' admin clusters have no namespace in which the right to read it could be granted."""
+    tools = tools_for(created(getattr(stateful_sets, product)))
+    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings())
+    state.owner_not_read = "403 Forbidden"
+    await check_objects(state)
+    assert any("403 Forbidden" in check.evidence for check in state.findings.checks) is refused
+
+
+async def test_an_unfinished_replacement_is_found_by_the_name_of_its_pod() -> None:
+    """The settings may have had another name when it began."""
+    state = PreflightState(
+        tools_for(created(stateful_sets.KUBECEPTION), created(stateful_sets.KAMAJI)),
+        ReplacementRequest(user_cluster="tenant"),
+        Findings(),
+        record=record(target=TARGET.model_copy(update={"replica": "kamaji-etcd-1"})),
+    )
+    await check_objects(state)
+    assert state.stateful_set_name == "kamaji-etcd"
+
+
+@pytest.mark.parametrize(
+    ("there", "evidence", "way_out"),
+    [
+        (
+            True,
+            "",
+            "finish that one first: replace-etcd start --user-cluster tenant --stateful-set kamaji-etcd",
+        ),
+        (False, ", which is gone", "kubectl -n tenant delete configmap kube-etcd-replacement"),
+    ],
+)
+async def test_an_unfinished_replacement_comes_before_one_of_another_etcd(
+    there: bool, evidence: str, way_out: str
+) -> None:
+    """One namespace has one record."""
+    state = PreflightState(
+        tools_for(*[created(stateful_sets.KAMAJI)] * there, created(stateful_sets.KUBECEPTION)),
+        ReplacementRequest(user_cluster="tenant", stateful_set="kube-etcd"),
+        Findings(),
+        record=record(target=TARGET.model_copy(update={"replica": "kamaji-etcd-1"})),
+    )
+    await check_objects(state)
+    (check,) = state.findings.checks
+    assert check.evidence == f"the unfinished replacement in tenant is of kamaji-etcd{evidence}"
+    assert check.way_out.endswith(way_out)
+
+
+async def test_an_etcd_with_one_member_is_refused_with_the_reason() -> None:
+    alone = created(stateful_sets.KAMAJI)
+    check = await refusal(alone | {"spec": alone["spec"] | {"replicas": 1}})
+    assert check.evidence.startswith(
+        "tenant/kamaji-etcd: it has 1 member: without the failed one, no majority"
+    )
+
+
+@pytest.mark.parametrize(("may_list", "more"), [(True, ", but etcd in kamaji-etcd (Kamaji)"), (False, "")])
+async def test_a_missing_stateful_set_is_told_with_what_there_is(may_list: bool, more: str) -> None:
+    check = await refusal(stateful_sets.KAMAJI, may_list=may_list, named="mine")
+    assert check.evidence == f"there is no StatefulSet tenant/mine{more}"
+
+
+async def test_of_several_one_has_to_be_named() -> None:
+    check = await refusal(stateful_sets.KAMAJI, stateful_sets.stateful_set("db"))
+    assert check.evidence.endswith("but etcd in kamaji-etcd (Kamaji), db")
+    assert "--stateful-set" in check.way_out
+
+
+@pytest.mark.parametrize(
+    ("asked", "found"),
+    [
+        ({}, "kube-etcd"),
+        ({"named": "kamaji-etcd"}, "kamaji-etcd"),
+        ({"replica": "kamaji-etcd-1"}, "kamaji-etcd"),
+        ({"replica": "web-1"}, "kube-etcd"),
+    ],
+)
+async def test_the_request_names_it_by_itself_or_by_its_pod(asked: dict[str, str], found: str) -> None:
+    which = await find_stateful_set(
+        tools_for(stateful_sets.KUBECEPTION, stateful_sets.KAMAJI), "tenant", **asked
+    )
+    assert which.stateful_set is not None
+    assert which.stateful_set["metadata"]["name"] == found
+
+
+async def test_the_only_etcd_needs_no_name() -> None:
+    which = await find_stateful_set(tools_for(stateful_sets.KAMAJI), "tenant")
+    assert which.stateful_set == stateful_sets.KAMAJI

@@ -1,0 +1,567 @@
+"""Each thing that etcd can say against a replacement is refused, and a cluster that says none of it is not."""
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities import preflight
+from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.diagnosis import collect
+from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
+from replace_etcd.etcd import keyspace
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.shapes.pod_template import find_flag
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Resume, Survivor, Verdict
+from replace_etcd.models.record import Record
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import StepResult
+from replace_etcd.preflight import etcd as preflight_etcd
+from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
+from replace_etcd.preflight.members.survivors import check_alarms
+from replace_etcd.preflight.state import Findings, PreflightState, is_transient
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import step
+from tests.support import scripted_etcd
+from tests.support.records import record
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd, certificate
+
+REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
+OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE
+INITIAL = ",".join(f"{name}=https://{name}:2380" for name in NAMES)
+CONTAINER = {
+    "name": "kube-etcd",
+    "args": ["--cert-file=/c/etcd.crt", f"--initial-cluster={INITIAL}", "--initial-cluster-state=new"],
+}
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """What does not pass need not be waited for."""
+    for name in ("ELECTION_SECONDS", "START_SECONDS", "DEFRAGMENTATION_SECONDS", "ASK_AGAIN_SECONDS"):
+        monkeypatch.setattr(preflight_etcd, name, 0.0)
+    monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
+
+
+async def look(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:
+    """Every check, by its name; `found` is the record of an earlier run."""
+    state = looks_at(etcd, **fields)
+    state.record = found
+    await carry_out(state)
+    assert all(check.evidence for check in state.findings.checks)
+    assert all(check.way_out for check in state.findings.checks if check.verdict is REFUSE)
+    return {check.name: check for check in state.findings.checks}
+
+
+async def carry_out(state: PreflightState) -> None:
+    """Look, as the step does."""
+
+    @step(attempt=60)
+    async def looking() -> StepResult:
+        await check_etcd(state)
+        if state.findings.may_go_on:
+            await gather(check_silence(state), check_survivors(state))
+        return StepResult()
+
+    await ActivityEnvironment().run(looking)
+
+
+def looks_at(etcd: ScriptedEtcd, **fields: Any) -> PreflightState:
+    """What is known before etcd is asked."""
+    request = ReplacementRequest.model_validate({"user_cluster": "user-cluster-1", **fields})
+    state = PreflightState(etcd.tools(), request, Findings(), container="kube-etcd")
+    spec = {"containers": [CONTAINER], "nodeName": "node"}
+    state.flag = find_flag(spec, state.container)
+    replicas = {"replicas": 3, "template": {"spec": spec}}
+    state.stateful_set = {"metadata": {"name": "kube-etcd", "namespace": "user-cluster-1"}, "spec": replicas}
+    state.pods = {
+        name: {"metadata": {"uid": f"uid-{name}"}, "spec": spec, "status": running_for(etcd.runs_for[name])}
+        for name in NAMES
+    }
+    etcd.objects |= {("pods", name): pod for name, pod in state.pods.items()}
+    return state
+
+
+def running_for(time: timedelta) -> dict[str, Any]:
+    """The status of a pod whose container has run for so long."""
+    since = (datetime.now(UTC) - time).strftime("%Y-%m-%dT%H:%M:%SZ")
+    running = {"running": {"startedAt": since}}
+    return {"containerStatuses": [{"name": "kube-etcd", "restartCount": 3, "state": running}]}
+
+
+def refused(checks: dict[str, Check]) -> dict[str, str]:
+    return {name: check.evidence for name, check in checks.items() if check.verdict is REFUSE}
+
+
+class LacksPod(ScriptedEtcd):
+    """Its StatefulSet has failed to create a pod twice."""
+
+    may_list_events = True
+
+    async def wait_for(self, *_: object, **__: object) -> None:
+        raise NotYet("it does not come")
+
+    async def find(self, kind, *_: object, **__: object) -> list[Object]:
+        if kind.plural != "events":
+            return await super().find(kind)
+        if not self.may_list_events:
+            raise Forbidden(403, "Forbidden", "events")
+        failed = "create Pod kube-etcd-1 in StatefulSet kube-etcd failed error"
+        return [
+            {"message": f"{failed}: not tonight", "lastTimestamp": "2026-01-01T03:07:00Z"},
+            {"message": f"{failed}: no quota", "lastTimestamp": "2026-01-01T03:01:00Z"},
+        ]
+
+
+@pytest.mark.parametrize("listed", [[10, 11, 12], [10, 12]])
+@pytest.mark.parametrize("may_list_events", [True, False])
+async def test_the_member_of_a_missing_pod_is_not_to_be_removed_and_has_not_recovered(
+    listed: list[int], may_list_events: bool
+) -> None:
+    etcd = LacksPod()
+    etcd.may_list_events = may_list_events
+    for member in etcd.members:
+        member.listed = listed
+    state = looks_at(etcd)
+    del state.pods["kube-etcd-1"], etcd.objects["pods", "kube-etcd-1"]
+    state.record = record(phase=Phase.HELD, furthest=Phase.REJOINING, new_member_id="b")
+    await carry_out(state)
+    (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
+    why = "could not create it at 2026-01-01T03:07:00Z: not tonight"
+    assert (why if may_list_events else "describe statefulset kube-etcd") in check.evidence
+    assert check.way_out.startswith("repair that")
+
+
+async def test_when_the_failed_member_was_asked_first_is_known() -> None:
+    """It is the first of the probes before the eviction; one that is removed already is not asked."""
+    state = looks_at(ScriptedEtcd())
+    before = time.monotonic()
+    await carry_out(state)
+    assert state.asked_in_vain_at is not None
+    assert before <= state.asked_in_vain_at <= time.monotonic()
+
+
+async def test_a_container_that_did_not_run_has_failed_since_its_pod_was_asked() -> None:
+    """One that runs counts as failed when its endpoint is silent: its pod may only not have been reached."""
+    seen = {}
+    for container_state in ("running", "waiting"):
+        state = looks_at(ScriptedEtcd())
+        (container,) = state.pods["kube-etcd-1"]["status"]["containerStatuses"]
+        container["state"] = {container_state: {}}
+        await carry_out(state)
+        assert state.asked_in_vain_at is not None
+        seen[container_state] = state.asked_in_vain_at - state.asked_at
+    assert seen["running"] > 0
+    assert seen["waiting"] == 0
+
+
+@pytest.mark.parametrize("kept", ["etcdctl", "cat"])
+async def test_what_the_own_rate_limit_kept_from_being_asked_is_no_silent_member(
+    monkeypatch: pytest.MonkeyPatch, kept: str
+) -> None:
+    """The quorum would be lost, in the eyes of a worker that has too much to ask; or every certificate be good."""
+    etcd, execute = ScriptedEtcd(), ScriptedEtcd.execute
+
+    async def busy(
+        self: ScriptedEtcd, namespace: str, pod: str, container: str, command: list[str], **limits: Any
+    ) -> CommandResult:
+        if (pod, command[0]) == ("kube-etcd-2", kept):
+            raise NotSent("the command was not sent")
+        return await execute(self, namespace, pod, container, command, **limits)
+
+    monkeypatch.setattr(ScriptedEtcd, "execute", busy)
+    with pytest.raises(NotSent) as caught:
+        await look(etcd)
+    assert is_transient(PreflightState(etcd.tools(), REQUEST, Findings(), patient=True), caught.value)
+
+
+async def test_an_api_server_that_is_away_has_not_lost_the_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def cut_off(*_: object, **__: object) -> CommandResult:
+        raise ConnectionLost("etcdctl: its end was not seen")
+
+    async def away(*_: object, **__: object) -> None:
+        raise Unreachable("GET statefulsets: no answer")
+
+    monkeypatch.setattr(ScriptedEtcd, "execute", cut_off)
+    found = refused(await look(ScriptedEtcd()))
+    assert "could not be asked: etcdctl: its end was not seen" in found["access to etcd"]
+    assert "quorum" not in str(found)
+    monkeypatch.setattr(ScriptedEtcd, "get", away)
+    with pytest.raises(Unreachable):
+        await look(ScriptedEtcd())
+
+
+async def test_a_member_that_answers_a_survivor_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its own pod cannot be asked, and it serves all the same."""
+    execute = ScriptedEtcd.execute
+
+    async def reachable(
+        self: ScriptedEtcd, namespace: str, pod: str, container: str, command: list[str], **limits: Any
+    ) -> CommandResult:
+        self.members[1].answers = any(f"//{NAMES[1]}:" in word for word in command)
+        return await execute(self, namespace, pod, container, command, **limits)
+
+    monkeypatch.setattr(ScriptedEtcd, "execute", reachable)
+    checks = await look(ScriptedEtcd())
+    assert refused(checks) == {"the failed member is silent": "https://kube-etcd-1:2379 answers"}
+
+
+async def test_a_look_that_is_tried_again_leaves_no_question_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The endpoint of the failed member is asked beside the other state."""
+    asking: list[asyncio.Task[Any] | None] = []
+
+    async def passes(_: PreflightState) -> None:
+        pass
+
+    async def asks(_: PreflightState) -> None:
+        asking.append(asyncio.current_task())
+        await asyncio.Event().wait()
+
+    async def breaks(_: PreflightState) -> None:
+        raise ConnectionLost("the API server restarts")
+
+    for name in ("check_admin_cluster", "check_objects", "check_etcd", "check_rights"):
+        monkeypatch.setattr(preflight, name, passes)
+    monkeypatch.setattr(preflight, "check_silence", asks)
+    monkeypatch.setattr(preflight, "check_survivors", breaks)
+    with pytest.raises(ConnectionLost):
+        await ActivityEnvironment().run(
+            preflight.PreflightActivities(ScriptedEtcd().tools()).preflight, REQUEST
+        )
+    assert [task is not None and task.cancelled() for task in asking] == [True]
+
+
+async def test_a_missing_right_is_named_where_no_member_could_be_asked(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def passes(_: PreflightState) -> None:
+        pass
+
+    async def loses(state: PreflightState) -> None:
+        state.findings.refuse("exactly one failed member", "0 of 3 members answer", "", fatal=True)
+
+    async def lacks(state: PreflightState) -> None:
+        state.findings.refuse("permissions", "missing: create pods/exec", "grant it")
+
+    state = {"admin_cluster": passes, "objects": passes, "etcd": loses, "rights": lacks}
+    for name, look_at in state.items():
+        monkeypatch.setattr(preflight, f"check_{name}", look_at)
+    activities = preflight.PreflightActivities(ScriptedEtcd().tools())
+    preflight_result = await ActivityEnvironment().run(activities.preflight, REQUEST)
+    assert [check.name for check in preflight_result.plan.checks] == [
+        "exactly one failed member",
+        "permissions",
+    ]
+
+
+async def test_a_cluster_with_one_failed_member_passes() -> None:
+    checks = await look(ScriptedEtcd(), failed_replica="kube-etcd-1")
+    assert refused(checks) == {}
+    assert {name for name, check in checks.items() if check.verdict is WARN} == {"snapshot"}
+    assert checks["raft indexes"].evidence == "raft indexes are 0 apart"
+    assert (
+        checks["quorum"].evidence
+        == "2 of 3 voters are healthy, and 2 are a quorum; one more failure would lose the quorum"
+    )
+
+
+async def test_a_preflight_costs_the_members_no_more_than_this() -> None:
+    """An exec takes its CPU from a member that serves."""
+    etcd = ScriptedEtcd()
+    await look(etcd)
+    assert Counter(asked.partition(" ")[2] for asked in etcd.asked) == {
+        "endpoint status": 5,  # each pod, the silent one again with more time, and its endpoint
+        "member list": 3,  # one of them tells a held database from a dead member
+        "endpoint hashkv": 2,
+        "alarm list": 1,
+        "user list": 1,
+    }
+
+
+def learner(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].learner = True
+
+
+def no_leader(etcd: ScriptedEtcd) -> None:
+    etcd.members[0].leader = etcd.members[2].leader = 0
+
+
+def two_leaders(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].leader = 12
+
+
+def led_by_the_failed_one(etcd: ScriptedEtcd) -> None:
+    etcd.members[0].leader = etcd.members[2].leader = 11
+
+
+def two_clusters(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].cluster = 8
+
+
+def far_behind(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].raft_index = 5101
+
+
+def other_list(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].listed = [10, 12]
+
+
+def no_hash(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].hashes = False
+
+
+def other_hash(etcd: ScriptedEtcd) -> None:
+    etcd.members[2].hash = 98
+
+
+def alarm_of_a_survivor(etcd: ScriptedEtcd) -> None:
+    etcd.alarms = [{"memberID": 10, "alarm": 1}]
+
+
+def corrupt(etcd: ScriptedEtcd) -> None:
+    etcd.alarms = [{"alarm": 2}]
+
+
+def authentication(etcd: ScriptedEtcd) -> None:
+    etcd.administers = False
+
+
+def certificates_end(etcd: ScriptedEtcd) -> None:
+    etcd.certificate = certificate(days=2)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "name", "evidence"),
+    [
+        (learner, "no learner", "c"),
+        (no_leader, "leader", "nobody"),
+        (two_leaders, "leader", "a, c"),
+        (led_by_the_failed_one, "leader", "b"),
+        (two_clusters, "leader", "2 of 3 members answer"),
+        (far_behind, "raft indexes", "5001 apart"),
+        (other_list, "member list", "kube-etcd-1"),
+        (no_hash, "hashkv", "could not be compared"),
+        (other_hash, "hashkv", "differs at revision 5"),
+        (alarm_of_a_survivor, "no alarm", "NOSPACE of a"),
+        (corrupt, "no alarm", "CORRUPT of all"),
+        (authentication, "authentication", "permission denied"),
+        (certificates_end, "certificates", "etcd valid for 47 h"),
+    ],
+)
+async def test_what_is_wrong_is_refused_by_its_own_check_alone(
+    wrong: Callable[[ScriptedEtcd], None], name: str, evidence: str
+) -> None:
+    etcd = ScriptedEtcd()
+    wrong(etcd)
+    found = refused(await look(etcd))
+    assert list(found) == [name]
+    assert evidence in found[name]
+
+
+@pytest.mark.parametrize(
+    ("outcome", "way_out"),
+    [
+        (None, "RestoreInterruptedReplacement puts back"),
+        (Outcome.INTERRUPTED, "replace-etcd take-over user-cluster-1 --reason"),
+    ],
+)
+async def test_a_member_that_has_recovered_leaves_what_was_begun_to_be_put_back(
+    outcome: Outcome | None, way_out: str
+) -> None:
+    """A removal that was sent and never applied: the sweeps leave alone what has an outcome."""
+    etcd = ScriptedEtcd()
+    etcd.members[1].answers = True
+    checks = await look(etcd, record(Phase.REMOVING, outcome=outcome, member_id="b"))
+    assert list(refused(checks)) == ["exactly one failed member"]
+    assert way_out in checks["exactly one failed member"].way_out
+
+
+async def test_a_peer_url_that_nothing_tells_is_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The member is removed, the template does not name it, and the others have addresses instead of names."""
+    monkeypatch.setitem(CONTAINER, "args", ["--initial-cluster-state=new"])
+    listed = scripted_etcd._listed
+    monkeypatch.setattr(
+        scripted_etcd,
+        "_listed",
+        lambda number, learner: listed(number, learner) | {"peerURLs": [f"https://192.0.2.{number}:2380"]},
+    )
+    etcd = ScriptedEtcd()
+    for member in etcd.members:
+        member.listed = [10, 12]
+    check = (await look(etcd))["peer URL"]
+    assert check.verdict is REFUSE
+    assert "the peer URL of kube-etcd-1 cannot be derived" in check.evidence
+    assert "member add kube-etcd-1 --peer-urls=URL" in check.way_out
+
+
+async def test_hashes_that_may_not_be_read_are_asked_for_once() -> None:
+    etcd = ScriptedEtcd()
+    etcd.administers = False
+    await look(etcd)
+    assert len([asked for asked in etcd.asked if "hashkv" in asked]) == 1
+
+
+async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
+    etcd = ScriptedEtcd()
+    etcd.alarms = [{"memberID": 11, "alarm": 1}]
+    checks = await look(etcd)
+    assert refused(checks) == {}
+    assert "NOSPACE" in checks["alarm of the failed member"].evidence
+
+
+@pytest.mark.parametrize(
+    ("alarm", "from_", "stands"),
+    [
+        ({"memberID": 99, "alarm": 1}, Phase.ADDING, True),  # the removed member's
+        ({"memberID": 11, "alarm": 1}, Phase.ADDING, None),  # its successor's own
+        ({"memberID": 10, "alarm": 1}, Phase.ADDING, None),  # a survivor's
+        ({"memberID": 99, "alarm": 2}, Phase.ADDING, True),  # the step that disarms it compares the hashes
+        ({"memberID": 10, "alarm": 2}, Phase.ADDING, None),
+        ({"alarm": 1}, Phase.ADDING, None),
+        ({"memberID": 99, "alarm": 1}, None, None),  # of some member before: nobody knows why it stands
+        (
+            {"memberID": 99, "alarm": 1},
+            Phase.PROTECTING,
+            False,
+        ),  # disarmed after the removal of its successor
+    ],
+)
+async def test_an_alarm_that_the_removed_member_has_left_is_for_the_resumed_run_to_disarm(
+    alarm: dict[str, int], from_: Phase | None, stands: bool | None
+) -> None:
+    etcd = ScriptedEtcd()
+    etcd.alarms = [alarm]
+    state = looks_at(etcd)
+    state.resume = Resume(step=from_, why="a test", new_member_id="b") if from_ else None
+    state.members = [Member(id=one, name=f"kube-etcd-{n}", peer_urls=[]) for n, one in enumerate("abc")]
+    state.failed_member = state.members[1]
+    state.survivors = [Survivor(pod=NAMES[n], pod_uid="u", member_id="ac"[n // 2]) for n in (0, 2)]
+    check_alarms(state, await Survivors(state.tools).alarms_by(state, NAMES[0]))
+    refused_by = [check.name for check in state.findings.checks if check.verdict is REFUSE]
+    assert refused_by == ([] if stands is not None else ["no alarm"])
+    assert (state.resume.alarm_stands if state.resume else False) is bool(stands)
+
+
+async def test_a_version_known_to_corrupt_is_a_warning() -> None:
+    etcd = ScriptedEtcd()
+    for member in etcd.members:
+        member.version = "3.5.1"
+    assert (await look(etcd))["version"].verdict is WARN
+
+
+async def test_a_survivor_that_started_just_now_is_a_warning_with_what_to_find_out() -> None:
+    """It may have been emptied and have rejoined under its old id: nothing that etcd says tells it."""
+    etcd = ScriptedEtcd()
+    etcd.runs_for["kube-etcd-1"] = etcd.runs_for["kube-etcd-2"] = timedelta(minutes=4)
+    checks = await look(etcd)
+    assert refused(checks) == {}
+    started = checks["survivors' last start"]
+    assert (started.verdict, started.evidence) == (WARN, "kube-etcd-2 started 4 min ago, restart 3")
+    assert "kubectl -n user-cluster-1 logs kube-etcd-2 -c kube-etcd --previous" in started.way_out
+    assert "kube-etcd-1 may have the only copy" in started.way_out
+
+
+@pytest.mark.parametrize("number", [0, 1])
+async def test_a_member_that_a_defragmentation_holds_is_not_taken_for_a_failed_one(number: int) -> None:
+    """It lists the members and gives no status, as a real one does until it has ended."""
+    etcd = ScriptedEtcd()
+    etcd.members[number].answers, etcd.members[number].held = True, 99
+    found = refused(await look(etcd))
+    assert list(found) == ["defragmentation"]
+    assert NAMES[number] in found["defragmentation"]
+
+
+async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(preflight_etcd, "DEFRAGMENTATION_SECONDS", 60.0)
+    etcd = ScriptedEtcd()
+    etcd.members[0].held = 3
+    assert refused(await look(etcd)) == {}
+
+
+async def test_answers_that_are_lost_while_the_leader_answers_are_no_lost_quorum(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(preflight_etcd, "START_SECONDS", 60.0)
+    etcd = ScriptedEtcd()
+    etcd.members[2].lost = 3  # its status twice, and the list
+    assert refused(await look(etcd)) == {}
+
+
+async def test_certificates_that_have_run_out_are_named_beside_the_members_that_look_failed() -> None:
+    etcd = ScriptedEtcd()
+    etcd.certificate = certificate(days=-1)
+    etcd.members[0].answers = etcd.members[2].answers = False
+    found = refused(await look(etcd))
+    assert list(found) == ["certificates", "exactly one failed member"]
+    assert "look failed" in found["certificates"]
+    assert "expired" in found["certificates"]
+
+
+async def test_certificates_that_nobody_can_read_are_a_warning() -> None:
+    etcd = ScriptedEtcd()
+    etcd.certificate = ""
+    checks = await look(etcd)
+    assert refused(checks) == {}
+    assert checks["certificates that could not be read"].verdict is WARN
+
+
+async def test_certificates_that_the_image_cannot_show_are_left_to_the_utility_pod() -> None:
+    etcd = ScriptedEtcd()
+    etcd.certificate = ""
+    etcd.lacks = {"cat"}
+    state = looks_at(etcd)
+    await carry_out(state)
+    assert "/c/etcd.crt" in state.unread_certificates
+    assert "certificates that could not be read" not in {check.name for check in state.findings.checks}
+
+
+async def test_a_shorter_hold_needs_a_day_only() -> None:
+    etcd = ScriptedEtcd()
+    certificates_end(etcd)
+    assert refused(await look(etcd, limits={"hold": "PT1H"})) == {}
+    etcd.certificate = certificate(days=0.9)
+    assert "certificates" in refused(await look(etcd, limits={"hold": "PT1H"}))
+
+
+async def test_the_wrong_member_two_failed_members_and_a_recovered_one() -> None:
+    etcd = ScriptedEtcd()
+    assert "the named replica" in refused(await look(etcd, failed_replica="kube-etcd-2"))
+    etcd.members[2].answers = False
+    assert "the quorum is lost" in refused(await look(etcd))["exactly one failed member"]
+    etcd.members[1].answers = etcd.members[2].answers = True
+    checks = await look(etcd)
+    assert "failed: none" in refused(checks)["exactly one failed member"]
+    assert checks["exactly one failed member"].way_out == NOTHING_TO_REPLACE
+
+
+async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_removes_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Beside a failed member it is no second failure."""
+    monkeypatch.setattr(scripted_etcd, "NAMES", (*NAMES, "kube-etcd-3"))
+    etcd = ScriptedEtcd()
+    for member in etcd.members:
+        member.listed = [10, 11, 12, 13]
+    checks = await look(etcd)
+    assert list(refused(checks)) == ["every member has a pod"]
+    assert "member d (kube-etcd-3" in checks["every member has a pod"].evidence
+    assert checks["every member has a pod"].way_out.endswith(" member remove d")
+
+
+async def test_an_initial_cluster_that_differs_from_the_member_list_is_refused() -> None:
+    state = looks_at(ScriptedEtcd())
+    (container,) = state.stateful_set["spec"]["template"]["spec"]["containers"]
+    container["args"] = ["--initial-cluster=kube-etcd-0=https://kube-etcd-0:2380"]
+    state.stateful_set["metadata"]["namespace"] = state.namespace
+    await carry_out(state)
+    (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
+    assert check.name == "--initial-cluster"
+    assert f'"value":"--initial-cluster={INITIAL}"' in check.commands[0]

@@ -1,0 +1,163 @@
+"""Whether the new member will be found by the others, and left alone until it is in sync."""
+
+from dataclasses import replace
+from typing import Any, cast
+
+import pytest
+
+from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
+from replace_etcd.kubernetes.shapes.probes import fatal_probe, seconds_of
+from replace_etcd.models.plan import Check, Member, Survivor, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.stateful_set.new_member import check_new_member, service_of
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
+
+OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE
+HEALTH = {"httpGet": {"path": "/health", "port": 2381}}
+LOCAL = {"httpGet": {"path": "/health?serializable=true", "port": 2381}}
+
+
+class Admin:
+    """An admin cluster with one Service, that the worker may read or not; and the words of a failed question."""
+
+    def __init__(self, service: Object | None, said: str, *, may_patch: bool = False) -> None:
+        self._service, self._said, self._may_patch = service, said, may_patch
+
+    async def permitted(self, verb: str, *_: str, **__: str) -> bool:
+        return self._service is not None and (verb == "get" or self._may_patch)
+
+    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
+        return {"metadata": {}, "spec": self._service}
+
+    async def execute(self, *_: Any, **__: Any) -> CommandResult:
+        return CommandResult("", self._said, 1)
+
+
+async def look(container: Object, *given: Any, **more: Any) -> dict[str, Check]:
+    """Every check, by its name."""
+    return {
+        check.name: check for check in (await preflight_result(container, *given, **more)).findings.checks
+    }
+
+
+async def preflight_result(
+    container: Object,
+    service: Object | None = None,
+    said: str = "",
+    pod: Object | None = None,
+    megabytes: int = 1,
+    *,
+    may_patch: bool = False,
+    labels: Object | None = None,
+) -> PreflightState:
+    """What the checks leave behind."""
+    admin = Admin(service, said, may_patch=may_patch)
+    tools = replace(ScriptedEtcd().tools(), cluster=cast(AdminCluster, admin))
+    state = PreflightState(tools, ReplacementRequest(user_cluster="user-cluster-1"), Findings())
+    state.container, state.replica = "kube-etcd", NAMES[1]
+    urls = [f"https://{NAMES[1]}.kube-etcd:2380"]
+    state.failed_member = Member(id="b", peer_urls=urls, client_urls=urls)
+    state.survivors = [Survivor(pod=NAMES[0], pod_uid="", member_id="a", client_urls=[])]
+    state.statuses = {NAMES[0]: status_of("a", 1, 1).model_copy(update={"db_size": megabytes << 20})}
+    template = {"spec": {"containers": [{"name": "kube-etcd", **container}]}}
+    metadata = {"name": "kube-etcd", "namespace": "user-cluster-1", "labels": labels}
+    state.stateful_set = {"metadata": metadata, "spec": {"template": template}}
+    state.pods = {NAMES[1]: {"metadata": {}, "status": {"podIP": "10.0.0.1"} if pod is None else pod}}
+    await check_new_member(state)
+    return state
+
+
+@pytest.mark.parametrize(
+    ("probes", "service", "changed"),
+    [
+        ({"readinessProbe": HEALTH}, {}, "kube-etcd"),
+        ({"startupProbe": HEALTH}, {}, "kube-etcd"),
+        ({"startupProbe": LOCAL}, {}, ""),
+        ({"readinessProbe": HEALTH}, {"publishNotReadyAddresses": True}, ""),
+    ],
+)
+async def test_a_worker_that_may_lets_the_service_name_the_new_member(
+    probes: Object, service: Object, changed: str
+) -> None:
+    state = await preflight_result(probes, service, may_patch=True)
+    assert state.service_to_widen == changed
+    (check,) = (check for check in state.findings.checks if check.name == "names of new pods")
+    assert check.verdict is OK
+
+
+@pytest.mark.parametrize(
+    ("container", "service", "verdict"),
+    [
+        ({"readinessProbe": LOCAL}, {}, REFUSE),
+        ({"readinessProbe": LOCAL}, {"publishNotReadyAddresses": True}, OK),
+        ({}, {}, OK),
+    ],
+)
+async def test_a_service_that_hides_pods_that_are_not_ready(
+    container: Object, service: Object, verdict: Verdict
+) -> None:
+    check = (await look(container, service))["names of new pods"]
+    assert check.verdict is verdict
+    assert verdict is OK or "kubectl -n user-cluster-1 patch service kube-etcd -p " in check.way_out
+
+
+@pytest.mark.parametrize(
+    ("said", "pod", "verdict"),
+    [
+        ("lookup kube-etcd-1.kube-etcd: no such host", None, REFUSE),
+        ("connection refused", None, OK),
+        ("lookup kube-etcd-1.kube-etcd: no such host", {}, WARN),
+    ],
+)
+async def test_without_the_right_to_read_it_the_dns_tells(
+    said: str, pod: Object | None, verdict: Verdict
+) -> None:
+    found = await look({"readinessProbe": LOCAL}, said=said, pod=pod)
+    assert found["names of new pods"].verdict is verdict
+
+
+@pytest.mark.parametrize(
+    ("url", "service"),
+    [
+        ("https://kube-etcd-1.peers:2380", "peers"),
+        ("https://kube-etcd-1.peers.ns.svc.cluster.local:2380", "peers"),
+        ("https://etcd-peer-1:2380", "etcd-peer-1"),
+        ("https://10.0.0.1:2380", None),
+    ],
+)
+def test_the_service_of_a_peer_url(url: str, service: str | None) -> None:
+    assert service_of("kube-etcd-1", [url]) == service
+
+
+@pytest.mark.parametrize(
+    ("probes", "fatal"),
+    [
+        ({"livenessProbe": HEALTH}, "livenessProbe"),
+        ({"livenessProbe": LOCAL}, None),
+        ({"livenessProbe": {"tcpSocket": {"port": 2380}}}, None),
+        ({"livenessProbe": {"exec": {"command": ["sh", "-c", "etcdctl endpoint health"]}}}, "livenessProbe"),
+        ({"livenessProbe": HEALTH, "startupProbe": HEALTH}, "startupProbe"),
+        ({"readinessProbe": HEALTH}, None),
+    ],
+)
+def test_which_probe_restarts_a_member_that_is_not_in_sync(probes: Object, fatal: str | None) -> None:
+    assert fatal_probe(probes) == fatal
+
+
+async def test_a_probe_is_patient_enough_or_not_for_the_size_of_the_database() -> None:
+    probe = {**HEALTH, "periodSeconds": 5, "failureThreshold": 12, "initialDelaySeconds": 5}
+    assert seconds_of(probe) == 65
+    assert (await look({"livenessProbe": probe}))["probes of new pods"].verdict is OK
+    check = (await look({"livenessProbe": probe}, megabytes=2000))["probes of new pods"]
+    assert check.verdict is WARN
+    assert "livenessProbe (GET :2381/health)" in check.evidence
+    assert '"livenessProbe":null' in check.way_out
+
+
+async def test_another_product_is_refused_before_its_startup_probe_can_restart_the_learner() -> None:
+    """vcluster's probe gives it 250 s."""
+    probe = {"httpGet": {"path": "/readyz", "port": 2381}, "initialDelaySeconds": 10, "failureThreshold": 24}
+    state = {"container": {"startupProbe": probe}, "labels": {"app": "vcluster-etcd"}}
+    assert (await look(**state, megabytes=4000))["probes of new pods"].verdict is OK
+    assert (await look(**state, megabytes=5000))["probes of new pods"].verdict is REFUSE

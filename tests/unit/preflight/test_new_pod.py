@@ -1,0 +1,342 @@
+"""What the new pod and the new member need is checked from the template, before the removal."""
+
+import copy
+
+import pytest
+
+from replace_etcd.cluster import CONFIG_MAP, POD, VOLUME, CommandResult
+from replace_etcd.errors import Conflict, Forbidden, NotYet
+from replace_etcd.kubernetes.pods.image_trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
+from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER
+from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
+from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Member, Resume, Survivor, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.members.joining import check_joining
+from replace_etcd.preflight.pods.new_pod import check_new_pod
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
+from replace_etcd.preflight.storage.claims import check_claims
+from tests.support import stateful_sets
+from tests.support.records import record
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
+
+READY = {"conditions": [{"type": "Ready", "status": "True"}]}
+STATE = "ETCD_INITIAL_CLUSTER_STATE"
+CRASHED = {
+    "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+    "lastState": {"terminated": {"reason": "Error"}},
+}
+
+
+class Cluster(ScriptedEtcd):
+    """An admin cluster that admits every pod, in which nothing changes, and whose image has the text `files`."""
+
+    refusal = None
+    files = ""
+
+    async def create(self, kind, manifest, namespace, *, dry_run):
+        assert dry_run
+        if self.refusal:
+            raise self.refusal
+        if manifest["metadata"]["name"] in NAMES:
+            raise Conflict(409, "AlreadyExists", "the name is taken")
+        return manifest
+
+    async def permitted(self, *_):
+        return False
+
+    async def wait_for(self, *_, **__):
+        raise NotYet("nothing has changed")
+
+    async def execute(self, namespace, pod, container, command, *, seconds):
+        return CommandResult(self.files, "", 0 if self.files else 1)
+
+
+def planning(**container):
+    """The state after the checks of etcd: kube-etcd-1 crashes on node-1."""
+    cluster = Cluster()
+    state = PreflightState(
+        cluster.tools(), ReplacementRequest(user_cluster="tenant", dry_run=True), Findings()
+    )
+    state.stateful_set = found = stateful_sets.stateful_set(**{"image": "etcd:v3.6.4", **container})
+    found["metadata"]["uid"], found["status"] = "uid", {"updateRevision": "first"}
+    for number, name in enumerate(NAMES):
+        state.pods[name] = cluster.objects[POD.plural, name] = pod = new_pod(found, name)
+        pod["metadata"]["uid"], pod["spec"]["nodeName"] = name, f"node-{number}"
+        pod["status"] = {"containerStatuses": [{"name": "etcd", **CRASHED}]} if number == 1 else READY
+        state.members.append(Member(id=f"a{number}", name=name, peer_urls=[f"https://{name}:2380"]))
+        if number != 1:
+            state.survivors.append(Survivor(pod=name, pod_uid=name, member_id=f"a{number}"))
+            state.statuses[name] = status_of(f"a{number}", 1, 1).model_copy(update={"version": "3.6.4"})
+    state.replica, state.failed_member, state.container = NAMES[1], state.members[1], "etcd"
+    state.flag = nothing_to_edit(template_of(state), "etcd")
+    state.node = {"metadata": {"name": "node-1"}, "spec": {}, "status": READY}
+    state.claim = {"metadata": {"name": "disk-kube-etcd-1", "uid": "claim"}, "spec": {"volumeName": "pv"}}
+    cluster.objects[VOLUME.plural, "pv"] = {"metadata": {"name": "pv"}, "spec": {}}
+    return state, cluster
+
+
+def template_of(state):
+    return state.stateful_set["spec"]["template"]["spec"]
+
+
+def not_ok(state):
+    return [check for check in state.findings.checks if check.verdict is not Verdict.OK]
+
+
+def only(state, verdict):
+    (check,) = not_ok(state)
+    assert check.verdict is verdict, check
+    return check
+
+
+def after_the_removal(state):
+    state.resume = Resume(step=Phase.CLEANING, why="removed")
+
+
+async def test_an_ordinary_replacement_creates_no_pod_and_has_no_warning():
+    state, _ = planning()
+    state.request = state.request.model_copy(update={"dry_run": False})
+    for check in (check_joining, check_image_scripts, check_new_pod, check_claims):
+        await check(state)
+    assert not_ok(state) == []
+    assert len(state.findings.checks) == 7
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+async def test_a_taint_refuses_before_the_removal_and_warns_after_it(is_removed):
+    state, _ = planning()
+    state.node["spec"]["taints"] = [{"key": "maintenance", "effect": "NoSchedule"}]
+    state.pods[state.replica]["spec"]["tolerations"] = [{"operator": "Exists"}]  # the template has none
+    if is_removed:
+        after_the_removal(state)
+    await check_new_pod(state)
+    check = only(state, Verdict.WARN if is_removed else Verdict.REFUSE)
+    assert check.commands == ["kubectl taint node node-1 maintenance:NoSchedule-"]
+
+
+@pytest.mark.parametrize(
+    ("said", "verdict"),
+    [
+        ('serviceaccount "etcd" not found', Verdict.REFUSE),
+        ('webhook "x" does not support dry run', Verdict.WARN),
+    ],
+)
+async def test_only_a_refusal_of_the_pod_refuses(said, verdict):
+    state, cluster = planning()
+    cluster.refusal = Forbidden(403, "Forbidden", said)
+    await check_new_pod(state)
+    assert said in only(state, verdict).evidence
+
+
+@pytest.mark.parametrize(
+    ("unready", "policy", "has_alarm", "verdicts"),
+    [
+        (0, "OrderedReady", False, [Verdict.REFUSE]),
+        (0, "OrderedReady", True, [Verdict.WARN]),
+        (2, "OrderedReady", False, []),
+        (0, "Parallel", False, []),
+    ],
+)
+async def test_ordered_ready_needs_the_lower_ordinals(unready, policy, has_alarm, verdicts):
+    state, _ = planning()
+    state.stateful_set["spec"]["podManagementPolicy"], state.pods[NAMES[unready]]["status"] = policy, {}
+    if has_alarm:
+        state.findings.ok("alarm of the failed member", "NOSPACE")
+    await check_new_pod(state)
+    assert [check.verdict for check in not_ok(state)] == verdicts
+
+
+@pytest.mark.parametrize(("pods", "verdict"), [(NAMES, Verdict.WARN), (NAMES[1:2], Verdict.REFUSE)])
+async def test_a_finalizer_of_every_pod_is_left_to_its_controller(pods, verdict):
+    state, _ = planning()
+    for name in pods:
+        state.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
+    await check_new_pod(state)
+    assert "example.com/backup" in only(state, verdict).evidence
+
+
+async def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
+    state, _ = planning()
+    state.pods[state.replica]["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
+    await check_new_pod(state)
+    assert "should have ended" in only(state, Verdict.REFUSE).evidence
+
+
+@pytest.mark.parametrize("field", ["schedulerName", "nodeName"])
+async def test_a_template_that_no_known_scheduler_places_is_refused(field):
+    state, _ = planning()
+    template_of(state)[field] = "other"
+    await check_new_pod(state)
+    (command,) = only(state, Verdict.REFUSE).commands
+    assert f'"{field}":null' in command
+    assert "OnDelete" in command
+
+
+async def test_a_missing_key_refuses_and_a_secret_that_may_not_be_read_warns():
+    variable = {"name": "A", "valueFrom": {"configMapKeyRef": {"name": "options", "key": "a"}}}
+    state, cluster = planning(env=[variable], envFrom=[{"secretRef": {"name": "peer"}}])
+    cluster.objects[CONFIG_MAP.plural, "options"] = {"data": {"b": ""}}
+    await check_new_pod(state)
+    refusal, warning = not_ok(state)
+    assert (refusal.verdict, refusal.evidence) == (Verdict.REFUSE, "ConfigMap options has no key a")
+    assert (warning.verdict, warning.evidence.split(";")[0]) == (
+        Verdict.WARN,
+        "the worker may not read Secret peer",
+    )
+
+
+def test_optional_and_unmounted_sources_are_not_required():
+    sources = [
+        {"secret": {"name": "a", "items": [{"key": "k"}]}},
+        {"configMap": {"name": "b", "optional": True}},
+    ]
+    volumes = [
+        {"name": "used", "projected": {"sources": sources}},
+        {"name": "not", "secret": {"secretName": "c"}},
+    ]
+    pod = {"spec": {"containers": [{"volumeMounts": [{"name": "used"}]}], "volumes": volumes}}
+    assert required_keys(pod) == {("Secret", "a"): {"k"}}
+
+
+@pytest.mark.parametrize(
+    ("change", "status", "node"),
+    [
+        ({"image": "etcd:other"}, CRASHED, "node-1"),
+        ({"imagePullPolicy": "Always"}, CRASHED, "node-1"),
+        ({}, CRASHED, "node-3"),
+        ({}, CRASHED | {"state": {"waiting": {"reason": "ImagePullBackOff"}}}, "node-1"),
+        ({}, {"lastState": {"terminated": {"reason": "StartError"}}}, "node-1"),
+    ],
+)
+def test_the_old_pod_does_not_prove_the_image(change, status, node):
+    state, _ = planning()
+    old = state.pods[state.replica]
+    old["status"] = {"containerStatuses": [{"name": "etcd", **status}]}
+    template_of(state)["containers"][0] |= change
+    assert list(unproved_images(new_pod(state.stateful_set, state.replica), old, node)) == ["etcd"]
+
+
+def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
+    state, _ = planning()
+    template_of(state)["initContainers"] = [{"name": "init", "image": "init", "args": ["member", "add"]}]
+    pod = new_pod(state.stateful_set, state.replica)
+    trial = image_trial(pod, name="trial", etcd="etcd", node="node-1", claim=state.claim)
+    assert (trial["spec"]["volumes"], list(trial["metadata"]["labels"])) == ([], ["replace-etcd/trial"])
+    commands = [[*each["command"], *each.get("args", [])] for each in trial["spec"]["containers"]]
+    assert commands == [[NO_PROGRAM], ["etcd", "--version"]]
+    ended = {
+        "state": {"terminated": {"exitCode": 128, "reason": "StartError", "message": "exec format error"}}
+    }
+    trial["status"] = {"containerStatuses": [{"name": "init", **ended}, {"name": "etcd", **ended}]}
+    assert list(failures(trial)) == ["container etcd (etcd:v3.6.4): StartError: exec format error"]
+
+
+@pytest.mark.parametrize("problem", ["terminating", "lost"])
+async def test_the_advice_for_a_claim_deletes_nothing_unless_the_member_is_removed(problem):
+    state, _ = planning()
+    if problem == "lost":
+        state.claim["status"] = {"phase": "Lost"}
+    else:
+        state.claim["metadata"]["deletionTimestamp"] = "noon"
+    await check_claims(state)
+    (command,) = only(state, Verdict.REFUSE).commands
+    steps = command.split(" && ")
+    assert steps[0].endswith("member remove a1")
+    assert steps[-1] == "kubectl -n tenant delete pod kube-etcd-1"
+    await check_claims(state)  # now an earlier check refuses
+    assert not_ok(state)[-1].commands == []
+
+
+@pytest.mark.parametrize(("name", "verdict"), [(NAMES[1], Verdict.REFUSE), (NAMES[0], Verdict.WARN)])
+async def test_a_name_that_is_listed_twice(name, verdict):
+    state, _ = planning()
+    state.members[2] = state.members[2].model_copy(update={"name": name})
+    await check_joining(state)
+    assert f"the member list has the name {name} twice" in only(state, verdict).evidence
+
+
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        (
+            {"args": ["--name=x", "--initial-cluster=y=https://y:2380"]},
+            "the name x, which --initial-cluster lacks",
+        ),
+        ({"args": ["--name=x", "--initial-cluster=x=https://kube-etcd-0:2380"]}, "which member a0 has"),
+        ({"args": ["--discovery=https://discovery.example/1"]}, "--discovery"),
+        ({"image": "etcd:v3.5.21"}, "etcd 3.5 cannot join a cluster of version 3.6"),
+    ],
+)
+async def test_a_template_with_which_etcd_does_not_join(change, words):
+    state, _ = planning()
+    template_of(state)["containers"][0] |= change
+    await check_joining(state)
+    assert words in only(state, Verdict.REFUSE).evidence
+
+
+def bitnami(cluster_state, **container):
+    variables = {"ETCD_ON_K8S": "yes", "ETCD_DATA_DIR": "/data/db"} | (
+        {STATE: cluster_state} if cluster_state else {}
+    )
+    env = [{"name": name, "value": value} for name, value in variables.items()]
+    return planning(**{"command": None, "env": env, **container})
+
+
+@pytest.mark.parametrize(
+    ("cluster_state", "scripts", "joins_by_itself", "told_to_set"),
+    [
+        ("new", "", False, None),
+        ("new", ACCEPTS_LISTED_MEMBER, False, None),
+        ("new", "etcdctl member add", False, "existing"),
+        ("existing", "etcdctl member add", True, None),
+        ("existing", "", False, None),
+        (None, "etcdctl member add", True, None),
+        (None, "", True, "new"),
+    ],
+)
+async def test_exactly_one_party_adds_the_member(cluster_state, scripts, joins_by_itself, told_to_set):
+    state, cluster = bitnami(cluster_state)
+    cluster.files = scripts
+    assert not refuse_if_others_replace(state, state.stateful_set)
+    await check_image_scripts(state)
+    assert state.joins_by_itself is joins_by_itself
+    assert ("also adds the new one" in state.findings.checks[0].evidence) is not joins_by_itself
+    if told_to_set:
+        assert f'"name":"{STATE}","value":"{told_to_set}"' in only(state, Verdict.REFUSE).commands[0]
+    else:
+        assert not_ok(state) == []
+
+
+def test_the_existing_of_an_unfinished_replacement_does_not_hand_the_adding_to_the_image():
+    state, _ = bitnami("existing")
+    state.record = record(target=TARGET)
+    refuse_if_others_replace(state, state.stateful_set)
+    assert not state.joins_by_itself
+
+
+@pytest.mark.parametrize(
+    ("script", "refused"), [("etcdctl member remove $id", True), ("# member remove", False)]
+)
+async def test_a_prestop_script_is_read_in_a_survivor(script, refused):
+    state, cluster = planning(
+        lifecycle={"preStop": {"exec": {"command": ["/bin/sh", "-c", "/scripts/stop.sh"]}}}
+    )
+    cluster.files = script
+    await check_image_scripts(state)
+    assert state.findings.refused is refused
+
+
+def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
+    k0smotron = copy.deepcopy(stateful_sets.K0SMOTRON)
+    del k0smotron["spec"]["template"]["spec"]["initContainers"]
+    assert read_etcd(k0smotron).join_method is JoinMethod.ADDED
+    kubermatic = stateful_sets.prepared_by(stateful_sets.stateful_set("etcd"), "etcd-launcher-init")
+    assert "turn its launcher on" in read_etcd(kubermatic).why_not
+    assert not read_etcd(bitnami("existing", command=["etcd"])[0].stateful_set).joins_by_itself

@@ -1,0 +1,180 @@
+"""A node that is not Ready is a warning with its signs of life; a volume that can move is told from one that cannot."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from replace_etcd.cluster import LEASE, NODE, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.node import find_node
+from replace_etcd.preflight.pods.placement import check_readiness, look_elsewhere
+from replace_etcd.preflight.state import Findings, PreflightState
+from tests.support.records import record
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
+
+RENEWED = (datetime.now(UTC) - timedelta(minutes=7)).isoformat().replace("+00:00", "Z")
+
+
+def node(name: str, *, ready: bool = True) -> Object:
+    condition = {
+        "type": "Ready",
+        "status": "True" if ready else "Unknown",
+        "message": "Kubelet stopped posting",
+    }
+    taints = [] if ready else [{"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}]
+    labels = {"kubernetes.io/hostname": name}
+    return {
+        "metadata": {"name": name, "labels": labels},
+        "spec": {"taints": taints},
+        "status": {"conditions": [condition]},
+    }
+
+
+def looks_at(*, ready: bool = True, affinity: Object | None = None) -> tuple[PreflightState, ScriptedEtcd]:
+    """The failed pod on node-2, whose volume has this node affinity."""
+    etcd = ScriptedEtcd()
+    state = PreflightState(etcd.tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings())
+    state.replica, state.node = "kube-etcd-1", node("node-2", ready=ready)
+    state.pods = {"kube-etcd-1": {"metadata": {"uid": "uid-1"}, "spec": {}}}
+    state.claim, state.stateful_set = {"spec": {"volumeName": "pv"}}, {"status": {}}
+    etcd.objects = {
+        (NODE.plural, "node-1"): node("node-1"),
+        (NODE.plural, "node-2"): state.node,
+        (LEASE.plural, "node-2"): {"spec": {"renewTime": RENEWED}},
+        (VOLUME.plural, "pv"): {"spec": {"nodeAffinity": affinity} if affinity else {}},
+    }
+    return state, etcd
+
+
+def only(state: PreflightState) -> Check:
+    (check,) = state.findings.checks
+    return check
+
+
+async def test_a_node_that_is_not_ready_is_a_warning_with_its_signs_of_life() -> None:
+    state, _ = looks_at(ready=False)
+    await check_readiness(state)
+    check = only(state)
+    assert check.verdict is Verdict.WARN
+    for words in ("not Ready", "lease renewed", "unreachable:NoExecute", "Kubelet stopped posting"):
+        assert words in check.evidence
+    assert "confirm_node_down" in check.way_out
+    assert (state.node_ready, state.node_lease) == (False, RENEWED)
+
+
+async def test_a_node_that_is_ready_has_no_lease_among_the_pins() -> None:
+    """It moves every ten seconds: an approval would never find the plan that it was given for."""
+    state, _ = looks_at()
+    await check_readiness(state)
+    assert only(state).verdict is Verdict.OK
+    assert (state.node_ready, state.node_lease) == (True, "")
+
+
+async def test_a_node_without_a_lease() -> None:
+    state, etcd = looks_at(ready=False)
+    del etcd.objects[LEASE.plural, "node-2"]
+    await check_readiness(state)
+    assert "without a lease" in only(state).evidence
+
+
+@pytest.mark.parametrize("host", ["node-1", "node-2"])
+async def test_a_volume_that_is_tied_to_a_node(host: str) -> None:
+    on = {"key": "kubernetes.io/hostname", "operator": "In", "values": [host]}
+    state, _ = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    await look_elsewhere(state)
+    elsewhere = host == "node-1"
+    assert state.volume_can_move is elsewhere
+    assert only(state).verdict is (Verdict.REFUSE if elsewhere else Verdict.OK)
+
+
+async def test_a_volume_that_is_tied_to_none_and_an_anti_affinity_that_is_soft() -> None:
+    state, _ = looks_at()
+    await look_elsewhere(state)
+    assert state.volume_can_move
+    assert "it could start on node-1; its anti-affinity is only a preference" in only(state).evidence
+    assert "kubectl cordon node-1" in only(state).way_out
+
+
+async def test_a_dead_node_whose_pod_can_start_elsewhere_is_for_a_person_to_confirm() -> None:
+    state, _ = looks_at(ready=False)
+    state.node_ready = False
+    await look_elsewhere(state)
+    assert only(state).verdict is Verdict.WARN
+
+
+async def test_a_reason_is_told_once_for_hundreds_of_nodes() -> None:
+    """The plan goes into the history of every replacement."""
+    on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
+    state, etcd = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    etcd.objects |= {(NODE.plural, f"other-{n}"): node(f"other-{n}") for n in range(300)}
+    await look_elsewhere(state)
+    assert (
+        "(node-1, other-0, other-1, other-2, other-3 and 296 more: the volume's node affinity)"
+        in only(state).evidence
+    )
+
+
+@pytest.mark.parametrize("holder", ["replace-etcd/cordon.user-cluster-2", "somebody"])
+async def test_a_node_that_another_replacement_has_cordoned_will_take_the_replica(holder: str) -> None:
+    """After the death of a node, many replicas look for a place at once."""
+    on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
+    state, etcd = looks_at(
+        ready=False, affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
+    )
+    state.request = state.request.model_copy(update={"new_volume": True})
+    state.node_ready, template = False, {"metadata": {"name": "data"}, "spec": {"storageClassName": "disks"}}
+    state.stateful_set["spec"] = {"volumeClaimTemplates": [template]}
+    state.claim["metadata"] = {"name": "data-kube-etcd-1"}
+    etcd.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
+    other = etcd.objects[NODE.plural, "node-1"]
+    other["spec"]["unschedulable"], other["metadata"]["annotations"] = True, {holder: "cordoned"}
+    await look_elsewhere(state)
+    assert state.volume_to_leave == ("" if holder == "somebody" else "pv")
+
+
+async def test_the_record_of_another_replica_does_not_tell_the_node() -> None:
+    on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-9"]}
+    state, _ = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    state.replica = "kube-etcd-0"
+    state.pods = {state.replica: {"metadata": {"uid": "uid-0"}, "spec": {}}}
+    state.claim = {"metadata": {"name": "data-kube-etcd-0"}, "spec": {"volumeName": "pv"}}
+    state.record = record(Phase.RESTORING, target=TARGET)  # of kube-etcd-1, on node-2
+    await find_node(state)
+    assert state.node["metadata"]["name"] == "node-9"
+
+
+@pytest.mark.parametrize("consent", [True, False])
+async def test_a_deleted_node_is_not_waited_for(consent: bool) -> None:
+    """Its pod is gone as well: only the volume still tells where it was."""
+    on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
+    state, etcd = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    del etcd.objects[NODE.plural, "node-2"]
+    state.node, state.record = {}, None
+    state.request = state.request.model_copy(update={"new_volume": consent})
+    template = {"metadata": {"name": "data"}, "spec": {"storageClassName": "disks"}}
+    state.stateful_set["spec"] = {"volumeClaimTemplates": [template]}
+    state.claim["metadata"] = {"name": "data-kube-etcd-1", "uid": "claim"}
+    etcd.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
+    await find_node(state)
+    await check_readiness(state)
+    await look_elsewhere(state)
+    assert (state.node["metadata"]["name"], state.node_ready) == ("node-2", False)
+    assert state.volume_to_leave == ("pv" if consent else "")
+    assert state.findings.refused is not consent
+    assert "only node-2, which was deleted, can use PersistentVolume pv" in state.findings.checks[-1].evidence
+
+
+@pytest.mark.parametrize("ready", [True, False])
+async def test_a_pod_that_was_deleted_by_force_is_on_the_dead_node_of_its_volume(ready: bool) -> None:
+    """The next one cannot be scheduled; on a Ready node, something else is in its way."""
+    on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
+    state, _ = looks_at(
+        ready=ready, affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
+    )
+    state.node, state.record = {}, None
+    await find_node(state)
+    assert bool(state.node) is not ready
+    assert state.findings.refused is ready

@@ -1,0 +1,51 @@
+"""What the preflight asks for is what rbac.yaml grants."""
+
+import pytest
+
+from replace_etcd.preflight.credentials.rights import (
+    Right,
+    copy_rights,
+    event_rights,
+    log_rights,
+    name_rights,
+    new_volume_rights,
+    rights,
+    template_rights,
+)
+from replace_etcd.settings import Settings
+from tests.support.rbac import BINDINGS, manifests, rights_of, roles
+
+USER_CLUSTER = "user-cluster-1"
+SETTINGS = Settings()
+
+
+def all_rights(*, whole_node: bool) -> list[Right]:
+    optional = [*event_rights(USER_CLUSTER), *template_rights(USER_CLUSTER), *name_rights(USER_CLUSTER)]
+    optional += log_rights(USER_CLUSTER)
+    new_volume = [*new_volume_rights(USER_CLUSTER), *copy_rights(SETTINGS, USER_CLUSTER)]
+    return [*rights(SETTINGS, USER_CLUSTER, whole_node=whole_node), *optional, *new_volume]
+
+
+@pytest.mark.parametrize("whole_node", [True, False])
+def test_what_is_granted_is_what_is_asked_for(whole_node: bool) -> None:
+    granted = [right for role in roles(whole_node=whole_node) for right in rights_of(role)]
+    assert len(granted) == len(set(granted)), "a right is granted twice"
+    assert set(granted) == set(all_rights(whole_node=whole_node))
+
+
+def test_without_a_drain_of_nodes_there_is_no_right_on_pods_elsewhere() -> None:
+    granted = [right for role in roles(whole_node=False) for right in rights_of(role)]
+    assert {right.namespace for right in granted if right.resource == "pods"} == {USER_CLUSTER}
+
+
+def test_every_role_is_bound_to_the_one_service_account() -> None:
+    bound = {
+        (one["roleRef"]["kind"], one["roleRef"]["name"], one["metadata"].get("namespace"))
+        for one in manifests()
+        if one["kind"] in BINDINGS
+        and one["subjects"]
+        == [{"kind": "ServiceAccount", "name": "replace-etcd", "namespace": "replace-etcd"}]
+    }
+    assert bound == {
+        (role["kind"], role["metadata"]["name"], role["metadata"].get("namespace")) for role in roles()
+    }

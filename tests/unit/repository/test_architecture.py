@@ -1,0 +1,30 @@
+"""What docs/architecture.md says of the source, and import-linter cannot check."""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import Path
+
+from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, SHAPES
+
+ROOT = Path(__file__).parents[3]
+OF_THE_LAB = ("replace_etcd/cli/demo", "replace_etcd/cli/options.py")
+"""The demo and `lab up` start the shapes that the lab has, by name."""
+
+
+def test_activities_has_only_classes_of_activities() -> None:
+    for file in (ROOT / "activities").glob("*.py"):
+        classes = [node.name for node in ast.parse(file.read_text()).body if isinstance(node, ast.ClassDef)]
+        assert [name for name in classes if not name.endswith("Activities")] == [], file
+
+
+def test_one_module_knows_the_names_of_products() -> None:
+    """But for that of the runbook, whose names are the defaults of the settings."""
+    names = {re.match(r"\w+", each.name)[0] for each in SHAPES if each.name != KUBECEPTION}  # type: ignore[index]
+    knows = re.compile("|".join(names), re.IGNORECASE)
+    folders = [ROOT / name for name in ("activities", "replace_etcd", "workflows")]
+    files = [ROOT / "worker.py", *(file for folder in folders for file in folder.rglob("*.py"))]
+    found = {str(file.relative_to(ROOT)) for file in files if knows.search(file.read_text())}
+    found -= {name for name in found if name.startswith(OF_THE_LAB)}
+    assert found == {"replace_etcd/kubernetes/shapes/known_shapes.py"}

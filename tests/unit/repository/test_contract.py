@@ -1,0 +1,165 @@
+"""The documents tell the truth about names: their lists are compared with the code."""
+
+import ast
+import re
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+from pydantic import TypeAdapter
+from temporalio import workflow
+
+import worker
+from replace_etcd.cli.exits import OF_OUTCOME
+from replace_etcd.models import doctor as diagnosis
+from replace_etcd.models.janitor import WORKFLOW_TYPE
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.request import Limits, ReplacementRequest
+from replace_etcd.models.result import Outcome, Progress
+from replace_etcd.settings import Settings
+from replace_etcd.temporal import search_attributes, service
+from replace_etcd.temporal.task_queues import waits_of
+from tests.support.declared import ON_THE_WAY
+from tests.support.documents import DOCUMENTS, ROOT, page, quoted, rows, section
+from workflows.engine.report import ERROR_TYPES
+from workflows.replace_etcd_replica import ReplaceEtcdReplica
+
+CONTRACT = page("contract")
+
+
+def sentence(text: str, opening: str) -> str:
+    """A list item, or a paragraph, that starts with these words."""
+    found = re.search(rf"^(- )?{re.escape(opening)}.*?(?=^- |^$)", text, re.MULTILINE | re.DOTALL)
+    assert found is not None, f"nothing opens with {opening}"
+    return found[0]
+
+
+def activity_names() -> set[str]:
+    return {
+        name
+        for kind in worker.STEPS
+        for name in dir(kind)
+        if hasattr(getattr(kind, name), "__temporal_activity_definition")
+    }
+
+
+def definition() -> workflow._Definition:
+    return workflow._Definition.must_from_class(ReplaceEtcdReplica)
+
+
+class TestContract:
+    OUTCOMES = rows(section(CONTRACT, "Outcomes"))
+    NAMES = section(CONTRACT, "Names")
+
+    def test_outcomes(self) -> None:
+        assert [quoted(row[0])[0] for row in self.OUTCOMES] == [outcome.value for outcome in Outcome]
+
+    def test_error_types(self) -> None:
+        documented = {quoted(row[0])[0]: quoted(row[2])[0] for row in self.OUTCOMES if quoted(row[2])}
+        assert documented == {outcome.value: kind for outcome, kind in ERROR_TYPES.items()}
+
+    def test_exit_codes(self) -> None:
+        documented = {quoted(row[0])[0]: int(row[3]) for row in self.OUTCOMES}
+        assert documented == {outcome: int(code) for outcome, code in OF_OUTCOME.items()}
+
+    def test_phases(self) -> None:
+        listed = section(CONTRACT, "Phases").partition("**`removing`")[0].partition(":\n")[2]
+        assert quoted(listed) == [phase.value for phase in Phase]
+
+    def test_the_janitor(self) -> None:
+        assert WORKFLOW_TYPE in quoted(sentence(self.NAMES, "Workflow types"))
+        assert diagnosis.WORKFLOW_TYPE in quoted(sentence(self.NAMES, "Workflow types"))
+        assert service.SCHEDULE in quoted(sentence(self.NAMES, "The Schedule"))
+
+    def test_workflow_and_where_it_runs(self) -> None:
+        assert str(definition().name) in quoted(sentence(self.NAMES, "Workflow types"))
+        queue, waits = quoted(sentence(self.NAMES, "Task queue"))
+        assert queue == Settings().task_queue
+        assert waits == waits_of(queue)
+        assert Settings().record in quoted(sentence(self.NAMES, "Record"))
+
+    def test_search_attributes(self) -> None:
+        documented = quoted(sentence(self.NAMES, "Search attributes"))
+        assert documented == [key.name for key in search_attributes.ALL]
+
+    def test_query(self) -> None:
+        name, answer = quoted(sentence(self.NAMES, "Query"))
+        assert set(definition().queries) == {name}
+        assert [field.strip() for field in answer.strip("{}").split(",")] == list(Progress.model_fields)
+
+    def test_updates_and_what_they_take(self) -> None:
+        text = sentence(self.NAMES, "Updates")
+        documented = {
+            one.partition("{")[0]: one.partition("{")[2].strip("}") for one in quoted(text) if "{" in one
+        }
+        assert set(documented) == set(definition().updates)
+        for name, update in definition().updates.items():
+            (taken,) = update.arg_types or []
+            fields = re.sub(r": [^,]+", "", documented[str(name)]).split(", ")
+            assert fields == list(TypeAdapter(taken).json_schema()["properties"])
+
+
+class TestPages:
+    def test_the_table_from_the_runbook_names_every_step_and_no_other(self) -> None:
+        table = [name for row in rows(section(page("runbook"), "Steps")) for name in quoted(row[-1])]
+        named = {name for name in table if re.fullmatch(r"[a-z]+(_[a-z]+)+|preflight", name)}
+        assert named == ON_THE_WAY
+
+    def test_the_fields_of_the_input(self) -> None:
+        documented = [name for row in rows(section(page("start"), "The input")) for name in quoted(row[0])]
+        assert set(documented) == set(ReplacementRequest.model_fields)
+
+    def test_the_limits_shown_are_the_defaults(self) -> None:
+        (row,) = [row for row in rows(section(page("start"), "The input")) if row[0] == "`limits`"]
+        shown = Limits.model_validate_json(quoted(row[2])[0])
+        assert shown == Limits()
+
+    def test_every_setting_is_there_with_its_default(self) -> None:
+        pages = page("settings") + page("audit")
+        shown = dict(re.findall(r"^#REPLACE_ETCD_(\w+)=(\S*)", pages, re.MULTILINE))
+        assert shown.keys() >= {name.upper() for name in Settings.model_fields}
+        given = {name.lower(): text for name, text in shown.items() if text}
+        assert Settings(**given) == Settings()
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
+class TestEveryDocument:
+    def test_its_links_lead_somewhere(self, document: Path) -> None:
+        for target in re.findall(r"\]\(([^)]+)\)", document.read_text()):
+            if target.startswith("https://"):
+                continue
+            path, _, anchor = target.partition("#")
+            file = (document.parent / path) if path else document
+            assert file.exists(), target
+            if not anchor:
+                continue
+            headings = re.findall(r"^#+ (.*)$", file.read_text(), re.MULTILINE)
+            anchors = [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
+            assert anchor in anchors, target
+
+    def test_the_files_that_it_names_are_there(self, document: Path) -> None:
+        for name in quoted(document.read_text()):
+            if re.fullmatch(r"(workflows|activities|replace_etcd|tests|lab|docs|deploy)/[\w/.]+\w", name):
+                assert (ROOT / name).exists(), name
+
+
+def test_each_file_from_start_to_the_removal_names_the_next_one() -> None:
+    """By an import, or by its path where only a name leads on."""
+    listed = section(page("architecture"), "From `start` to `member remove`")
+    files = re.findall(r"^\d+\. `([^`]+)`", listed, re.MULTILINE)
+    assert len(files) == 8
+    for file, following in pairwise(files):
+        text = (ROOT / file).read_text()
+        module = following.removesuffix(".py").replace("/", ".")
+        assert following in text or module in imports(text), f"{file} does not name {following}"
+
+
+def imports(text: str) -> set[str]:
+    """The modules that a file imports from, and what it imports from each."""
+    found = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ImportFrom)]
+    return {
+        name
+        for node in found
+        for each in node.names
+        for name in (f"{node.module}", f"{node.module}.{each.name}")
+    }

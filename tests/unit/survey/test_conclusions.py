@@ -1,0 +1,135 @@
+"""What a survey says of an etcd, from what Kubernetes knows of its pods and nodes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from replace_etcd.kubernetes.pods.member_pods import _read_pod
+from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyRequest
+from replace_etcd.survey.conclusions import (
+    by_danger,
+    can_be_asked,
+    cut,
+    is_asked_for,
+    member_of,
+    what_a_replacement_says,
+    with_other_revision,
+)
+
+READY, FAILED, UNKNOWN = Health.READY, Health.FAILED, Health.UNKNOWN
+RUNNING = {"running": {}}
+CRASHED = {"waiting": {"reason": "CrashLoopBackOff"}}
+
+
+def pod(ready: str = "False", *, node: str = "a", state: Any = None, **metadata: Any) -> Any:
+    """As the API server sends it."""
+    condition = {"type": "Ready", "status": ready, "lastTransitionTime": "2026-01-02T03:04:05Z"}
+    status = {"conditions": [condition], "containerStatuses": [{"name": "etcd", "state": state or RUNNING}]}
+    return {"metadata": metadata, "spec": {"nodeName": node}, "status": status}
+
+
+def etcd(namespace: str, *health: Health, **more: Any) -> SurveyedEtcd:
+    members = [
+        SurveyedMember(pod=f"kube-etcd-{n}", health=each, node=f"node-{n}") for n, each in enumerate(health)
+    ]
+    replacement, why = what_a_replacement_says(members, "", [])
+    return SurveyedEtcd(
+        namespace=namespace, name="kube-etcd", members=members, replacement=replacement, why=why, **more
+    )
+
+
+@pytest.mark.parametrize(
+    ("found", "health", "why", "asked"),
+    [
+        (pod("True"), READY, "", False),
+        (pod("True", node="dead"), FAILED, "its node is not Ready", False),
+        (pod(node="gone"), FAILED, "its node is gone", False),
+        (pod(), FAILED, "its pod is not Ready", True),
+        (pod(state=CRASHED), FAILED, "its container is waiting: CrashLoopBackOff", False),
+        (pod("True", deletionTimestamp="2026-01-02T03:04:05Z"), FAILED, "its pod is being deleted", True),
+    ],
+)
+def test_kubernetes_says_why_a_member_has_failed(found: Any, health: Health, why: str, asked: bool) -> None:
+    read, nodes = _read_pod(found, "etcd"), {"a": True, "dead": False}
+    member = member_of("kube-etcd-0", read, nodes)
+    assert (member.health, member.why) == (health, why)
+    assert can_be_asked(read, nodes) == asked
+
+
+def test_a_pod_without_a_node_says_why() -> None:
+    found = pod(node="")
+    found["status"] = {
+        "conditions": [{"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}]
+    }
+    member = member_of("kube-etcd-0", _read_pod(found, "etcd"), {})
+    assert member.why == "its pod is not scheduled: 0/3 nodes are available"
+    assert member_of("kube-etcd-0", None, {}).why == "it has no pod"
+
+
+@pytest.mark.parametrize(
+    ("health", "why_not", "restarting", "answer", "words"),
+    [
+        ([READY, READY, READY], "not supported", [], Replacement.NOT_NEEDED, ""),
+        ([READY, Health.ANSWERS, READY], "", [], Replacement.NOT_NEEDED, ""),
+        ([READY, FAILED, READY], "", [], Replacement.POSSIBLE, ""),
+        ([READY, FAILED, READY], "not supported", [], Replacement.REFUSED, "not supported"),
+        (
+            [READY, FAILED, READY],
+            "",
+            ["kube-etcd-0"],
+            Replacement.UNCLEAR,
+            "changed since kube-etcd-0 started",
+        ),
+        ([READY, UNKNOWN, READY], "", [], Replacement.UNCLEAR, "health of 1 of 3 members is not known"),
+        ([FAILED, FAILED, READY], "", [], Replacement.RESTORE, "2 of 3 members have failed"),
+        ([FAILED, FAILED, READY, READY, READY], "", [], Replacement.REFUSED, "bring back all but one first"),
+        ([], "it has 0 members", [], Replacement.NOT_NEEDED, "scaled to 0"),
+        ([FAILED], "it has 1 member", [], Replacement.RESTORE, "1 are needed for a quorum"),
+    ],
+)
+def test_what_a_replacement_says(
+    health: list[Health], why_not: str, restarting: list[str], answer: Replacement, words: str
+) -> None:
+    members = [SurveyedMember(pod="p", health=each) for each in health]
+    said, why = what_a_replacement_says(members, why_not, restarting)
+    assert said is answer
+    assert words in why
+
+
+def test_a_rollout_is_seen_by_ready_pods_with_another_revision() -> None:
+    made: Any = {"status": {"updateRevision": "new"}, "spec": {"updateStrategy": {"type": "RollingUpdate"}}}
+    old = _read_pod(pod("True", labels={"controller-revision-hash": "old"}), "etcd")
+    new = _read_pod(pod("True", labels={"controller-revision-hash": "new"}), "etcd")
+    pods = {"kube-etcd-0": old, "kube-etcd-1": new}
+    assert with_other_revision(made, pods) == ["kube-etcd-0"]
+    made["spec"]["updateStrategy"]["rollingUpdate"] = {"partition": 1}
+    assert with_other_revision(made, pods) == []
+
+
+def test_filters() -> None:
+    healthy, failed = etcd("a", READY, READY, READY), etcd("b", READY, FAILED, READY)
+    for filters, wanted in [
+        ({}, ["a", "b"]),
+        ({"failed": True}, ["b"]),
+        ({"node": "node-1"}, ["a", "b"]),
+        ({"node": "node-1", "failed": True}, ["b"]),
+        ({"node": "node-0", "failed": True}, []),
+        ({"node": "elsewhere"}, []),
+    ]:
+        request = SurveyRequest(**filters)
+        assert [one.namespace for one in (healthy, failed) if is_asked_for(one, request)] == wanted
+
+
+def test_the_most_endangered_come_first_and_stay_when_the_result_is_cut() -> None:
+    etcds = [
+        etcd("healthy", READY, READY, READY),
+        etcd("one-of-five", FAILED, READY, READY, READY, READY),
+        etcd("one-of-three", READY, FAILED, READY),
+        etcd("lost", READY, FAILED, FAILED),
+    ]
+    etcds.sort(key=by_danger)
+    assert [one.namespace for one in etcds] == ["lost", "one-of-three", "one-of-five", "healthy"]
+    assert cut(etcds) == etcds
+    assert cut(etcds, most_bytes=len(etcds[0].model_dump_json()) + 10) == etcds[:1]

@@ -1,0 +1,61 @@
+"""`doctor` tells how the members are, by the reading on which a replacement decides, and never refuses for it."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.diagnosis import collect
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.preflight.state import Findings
+from replace_etcd.survey.one_etcd import check_health
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.stateful_sets import KUBECEPTION
+
+STATEFUL_SET: Object = {**KUBECEPTION, "metadata": {**KUBECEPTION["metadata"], "uid": "set"}}
+
+
+async def checked(etcd: ScriptedEtcd) -> Check:
+    container = STATEFUL_SET["spec"]["template"]["spec"]["containers"][0]["name"]
+    running = {"containerStatuses": [{"name": container, "state": {"running": {}}}]}
+    owned = {"ownerReferences": [{"uid": "set"}]}
+    etcd.objects |= {
+        (POD.plural, name): {
+            "metadata": {"name": name, "uid": name, **owned},
+            "spec": {"nodeName": "node"},
+            "status": running,
+        }
+        for name in NAMES
+    }
+    findings = Findings()
+    await check_health(etcd.tools(), STATEFUL_SET, findings)
+    (check,) = findings.checks
+    return check
+
+
+async def test_alarms_and_hashes_are_read_although_every_member_answers() -> None:
+    etcd = ScriptedEtcd()
+    etcd.members[1].answers = True
+    check = await checked(etcd)
+    assert (check.verdict, check.evidence) == (Verdict.OK, "All three members are healthy.")
+    questions = Counter(asked.partition(" ")[2] for asked in etcd.asked)
+    assert questions == {"endpoint status": 3, "endpoint hashkv": 3, "alarm list": 1, "member list": 1}
+
+
+@pytest.mark.parametrize(
+    ("state", "words"),
+    [
+        ({"answers": False}, "hangs"),
+        ({"answers": True, "leader": 0}, "runs, but is cut off"),
+        ({"answers": True, "hash": 1}, "has other data than the majority"),
+    ],
+)
+async def test_a_member_that_is_not_healthy_is_named(state, words, monkeypatch) -> None:
+    monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
+    etcd = ScriptedEtcd()
+    vars(etcd.members[1]).update(state)
+    check = await checked(etcd)
+    assert check.verdict is Verdict.WARN
+    assert check.evidence.startswith(f"{NAMES[1]} {words}")

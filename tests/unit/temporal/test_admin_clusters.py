@@ -1,0 +1,55 @@
+"""Names in Temporal of several admin clusters: without a name they are as they always were."""
+
+import pytest
+from pydantic import ValidationError
+
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.settings import Settings
+from replace_etcd.temporal import replacements
+from replace_etcd.temporal.admin_clusters import is_of_another
+from replace_etcd.temporal.answer_commands import user_cluster_of
+from replace_etcd.temporal.service import schedule_id
+
+ONE = ReplacementRequest(user_cluster="one")
+
+
+def test_a_name_changes_the_task_queue_and_each_id() -> None:
+    assert Settings().task_queue == "replace-etcd"
+    assert Settings(admin_cluster="berlin").task_queue == "replace-etcd.berlin"
+    assert Settings(admin_cluster="berlin", task_queue="mine").task_queue == "mine"
+    assert replacements.workflow_id(ONE) == "replace-etcd.one"
+    assert replacements.workflow_id(ONE, "berlin") == replacements.workflow_id_of("one", "berlin")
+    assert (schedule_id(""), schedule_id("berlin")) == (
+        "restore-interrupted-replacements",
+        "restore-interrupted-replacements.berlin",
+    )
+
+
+def test_what_is_shown_for_the_command_line_names_the_same_run_in_every_shell() -> None:
+    for admin_cluster in ("", "berlin"):
+        wanted = replacements.workflow_id(ONE, admin_cluster)
+        assert replacements.workflow_id_of(user_cluster_of(wanted), admin_cluster) == wanted
+    assert (
+        replacements.workflow_id_of(user_cluster_of("replace-etcd.berlin.one")) == "replace-etcd.berlin.one"
+    )
+
+
+@pytest.mark.parametrize("name", ["waits", "a.b", "Berlin", "-a"])
+def test_a_name_that_would_be_ambiguous_is_refused(name: str) -> None:
+    with pytest.raises(ValidationError):
+        Settings(admin_cluster=name)
+
+
+@pytest.mark.parametrize(
+    ("workflow_id", "owners"),
+    [
+        ("replace-etcd.one", [""]),
+        ("replace-etcd.berlin.one", ["berlin"]),
+        ("plan-etcd.one.20260101-000000-ab12", [""]),
+        ("plan-etcd.berlin.one.20260101-000000-ab12", ["berlin"]),
+        ("by-hand", ["", "berlin", "paris"]),
+    ],
+)
+def test_a_janitor_completes_the_audit_of_its_own(workflow_id: str, owners: list[str]) -> None:
+    all_of_them = ("", "berlin", "paris")
+    assert [each for each in all_of_them if not is_of_another(each, workflow_id, "one")] == owners

@@ -1,0 +1,61 @@
+"""An approval holds if Kubernetes has deleted the node meanwhile, and nothing else has changed."""
+
+import pytest
+
+from replace_etcd.models.failed_replicas import ApprovedPlan, digest
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Member
+from replace_etcd.models.request import Approval, ReplacementRequest, SignedReason
+from replace_etcd.preflight.members.resume import resume_with_silent_member
+from replace_etcd.preflight.state import Findings, PreflightState
+from tests.support.records import record
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
+from workflows.engine.deleted_node import approval_holds
+from workflows.engine.parent import Parent
+
+LOST = TARGET.model_copy(update={"node_ready": False, "node_lease": "2026-01-01T00:00:00Z"})
+DELETED = LOST.model_copy(update={"node_uid": "", "node_hostname": "", "node_lease": "", "pod_uid": "next"})
+
+
+@pytest.mark.parametrize(
+    ("approved", "now", "holds"),
+    [
+        (LOST, DELETED, True),
+        (DELETED, DELETED.model_copy(update={"pod_uid": "the one after"}), True),
+        (TARGET, DELETED, False),
+        (LOST, DELETED.model_copy(update={"node": "another"}), False),
+        (LOST, LOST.model_copy(update={"pod_uid": "next"}), False),
+        (DELETED, LOST, False),
+    ],
+    ids=["deleted", "pod deleted", "was Ready", "another node", "restarted", "registered again"],
+)
+def test_what_an_approval_allows(approved, now, holds, monkeypatch) -> None:  # type: ignore[no-untyped-def]
+    monkeypatch.setattr("temporalio.workflow.patched", lambda _: True)
+    assert approval_holds(approved, now) is holds
+    together = Parent(
+        ApprovedPlan(
+            digest=digest(approved),
+            digest_without_node="" if approved.node_ready else digest(approved.without_node),
+            approval=Approval(approver="ann"),
+            node_down=SignedReason(by="ann", reason="no power"),
+            lost_lease=approved.node_lease,
+        )
+    )
+    assert together.has_approved(now) is holds
+    if holds:
+        assert together.take_node_down(now) is not None
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+def test_a_new_member_that_is_lost_with_its_volume_is_to_be_removed(is_lost: bool) -> None:
+    request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=True)
+    state = PreflightState(ScriptedEtcd().tools(), request, Findings(), volume_is_lost=is_lost)
+    state.record = record(Phase.REJOINING, target=TARGET).model_copy(update={"new_member_id": "new"})
+    state.failed_member = new = Member(id="new", peer_urls=["https://kube-etcd-1:2380"], learner=True)
+    resume_with_silent_member(state, new)
+    assert state.resume is not None
+    assert state.resume.step is (Phase.PROTECTING if is_lost else Phase.ADDING)
+    assert (
+        state.follows_earlier_removal is is_lost
+    )  # what was begun before the first removal cannot be put back

@@ -1,0 +1,154 @@
+"""What `ReplaceFailedReplicas` asks people, once for all replicas, and what they have answered."""
+
+from collections.abc import Callable
+from datetime import timedelta
+
+from temporalio import workflow
+from temporalio.exceptions import ApplicationError
+
+from workflows.engine.audit import AuditTrail
+from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, Question
+from workflows.fleet.replicas import FailedReplicas
+
+with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.failed_replicas import Stage, in_words
+    from replace_etcd.models.notice import WaitReason
+    from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
+
+MOST_NAMED = 20
+RESOLVE = ["resolve retry", "resolve abandon"]
+
+
+class FleetApproval:
+    """The open question, and the answers that were given."""
+
+    def __init__(self, replicas: FailedReplicas, audit: AuditTrail, changed: Callable[[], None]) -> None:
+        self._replicas = replicas
+        self._audit = audit
+        self._changed = changed
+        self._declined: Approval | None = None
+        self._resolved: Resolution | None = None
+        self.open: Question | None = None
+
+    @property
+    def choices(self) -> list[str]:
+        """What people can say now."""
+        choices, state = self.open.choices if self.open else [], self._replicas.state
+        may_ask = (self.open or state.approved) and not (state.node_down or self._replicas.starts_no_more)
+        one_node = len(self._replicas.lost_nodes()) == 1
+        return [*choices, "confirm_node_down"] if may_ask and one_node else choices
+
+    def approve(self, approval: Approval) -> None:
+        """Take the approval."""
+        self._replicas.state.approved = approval
+        self._audit.note_answer(EventKind.APPROVED, approval)
+
+    def decline(self, approval: Approval) -> None:
+        """Take the refusal."""
+        self._declined = approval
+        self._audit.note_answer(EventKind.DECLINED, approval)
+
+    def resolve(self, resolution: Resolution) -> None:
+        """Take the answer to a hold."""
+        self._resolved = resolution
+        self._audit.note_answer(EventKind.RESOLVED, resolution)
+
+    def confirm_node_down(self, reason: SignedReason) -> None:
+        """Take the confirmation that the machine is off, for every replica on it."""
+        self._replicas.state.node_down = reason
+        self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)
+
+    def must_wait_for(self, choice: str) -> None:
+        """Refuse an answer to a question that is not open, or is answered."""
+        lost, choices = self._replicas.lost_nodes(), self.choices
+        if choice == "confirm_node_down" and len(lost) > 1:
+            raise ApplicationError(f"{', '.join(lost)} are not Ready: confirm each to the replacements on it")
+        if choice not in choices or (choice != "confirm_node_down" and self._is_answered()):
+            there = f"; it accepts: {', '.join(choices)}" if choices else ""
+            raise ApplicationError(f"this run does not wait for {choice}{there}")
+
+    async def why_not_approved(self) -> str:
+        """Ask for the approval of all plans; returns why there is none."""
+        request, planned = self._replicas.request, self._replicas.at(Stage.PLANNED)
+        named = ", ".join(f"{each.replica} of {each.user_cluster}" for each in planned[:MOST_NAMED])
+        more = f" and {len(planned) - MOST_NAMED} more" if len(planned) > MOST_NAMED else ""
+        lost = [f"{node} is not Ready" for node in self._replicas.lost_nodes()]
+        found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
+        why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
+        if not await self._ask(APPROVAL, ["approve", "decline"], request.limits.approval, why):
+            return f"nobody approved within {request.limits.approval}"
+        if self._declined:
+            return f"declined by {self._declined.approver}: {self._declined.comment or '-'}"
+        return ""
+
+    async def why_stopped_by_failures(self, why: str) -> str:
+        """Start no more until somebody says `retry`, or has mended what failed; returns why the rest is left."""
+        replicas, state, held = self._replicas, self._replicas.state, self._replicas.held
+        incomplete, refused = state.incomplete, state.refused
+        left, said = await self._may_go_on(HELD, why, lambda: not replicas.too_many_failures())
+        if said:  # what has failed since people were asked still counts
+            state.incomplete -= incomplete
+            state.refused -= refused
+            for each in held:
+                each.is_held = False
+        return left
+
+    async def why_stopped_by_node(self) -> str:
+        """Start no more on a lost node until somebody confirms that it is off; returns why the rest is left.
+
+        After `retry`, as where the node is back, each replacement looks for itself.
+        """
+        replicas, state = self._replicas, self._replicas.state
+        why = f"{', '.join(replicas.lost_nodes())} is not Ready, and may still run etcd"
+        left, said = await self._may_go_on(NODE_DOWN, why, lambda: state.node_down is not None)
+        if said:
+            for each in replicas.at(Stage.PLANNED):
+                each.lost_lease = None
+        return left
+
+    async def _may_go_on(self, waiting_for: str, why: str, until: Callable[[], bool]) -> tuple[str, bool]:
+        """Wait for an answer, or until nothing is to be decided.
+
+        Returns why the rest is left, and whether somebody said `retry`.
+        """
+        limit = self._replicas.request.limits.hold
+        why = f"{why}, so {len(self._replicas.at(Stage.PLANNED))} more are not started"
+        in_time = await self._ask(waiting_for, RESOLVE, limit, why, until)
+        said, self._resolved = self._resolved, None
+        if not in_time:
+            return f"{why}; nobody answered `retry` within {limit}", False
+        if said and said.choice is Choice.ABANDON:
+            return f"{why}; abandoned by {said.by}: {said.reason or '-'}", False
+        return "", said is not None
+
+    async def _ask(
+        self,
+        waiting_for: str,
+        choices: list[str],
+        limit: timedelta,
+        why: str,
+        until: Callable[[], bool] = lambda: False,
+    ) -> bool:
+        """Wait until somebody has answered, or the question has become idle; False if neither came in time."""
+        now = workflow.now()
+        self.open = Question(waiting_for, choices, now, now + limit, why)
+        self._changed()
+        asks = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
+        self._audit.asks(asks, why, self.choices, self.open.deadline)
+        try:
+            await workflow.wait_condition(
+                lambda: self._is_answered() or until(),
+                timeout=limit,
+                timeout_summary=f"waits for: {' or '.join(self.choices)}",
+            )
+        except TimeoutError:
+            return False
+        finally:
+            self.open = None
+        return True
+
+    def _is_answered(self) -> bool:
+        if self.open and self.open.waiting_for == APPROVAL:
+            return bool(self._replicas.state.approved or self._declined)
+        return self._resolved is not None

@@ -1,0 +1,259 @@
+"""Plans and replaces one failed replica after another, for `ReplaceFailedReplicas`, and counts what fails."""
+
+from collections.abc import Callable
+
+from temporalio import workflow
+from temporalio.exceptions import (
+    ActivityError,
+    ApplicationError,
+    CancelledError,
+    ChildWorkflowError,
+    WorkflowAlreadyStartedError,
+)
+
+from workflows.engine.activities import start
+from workflows.engine.errors import reason_of
+
+with workflow.unsafe.imports_passed_through():
+    from activities.etcd_health import SurveyActivities
+    from activities.preflight import PreflightActivities
+    from activities.replacement_runs import ReplacementRunActivities as Runs
+    from replace_etcd.models.failed_replicas import (
+        ApprovedPlan,
+        Continued,
+        FailedReplica,
+        FailedReplicasRequest,
+        ReplicaEvent,
+        RunningQuery,
+        RunningReplacements,
+        Stage,
+        digest,
+    )
+    from replace_etcd.models.notice import WaitReason
+    from replace_etcd.models.plan import Plan, Verdict
+    from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.models.steps import RunReference
+    from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
+    from replace_etcd.temporal.admin_clusters import prefix_of
+    from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+    from replace_etcd.temporal.details import refusal
+
+MOST_REPLICAS = 2_000
+"""What one run hands to the next has at most 2 MB."""
+
+
+class FailedReplicas:
+    """The replicas of one `ReplaceFailedReplicas`, each of which goes through its stages here."""
+
+    def __init__(self, state: Continued | None, ended: Callable[[FailedReplica], None]) -> None:
+        """`ended` is called with each replica that has come to its end."""
+        self.request = FailedReplicasRequest()
+        self.state = state or Continued()
+        self.starts_no_more = False
+        self._ended = ended
+
+    async def find(self) -> None:
+        """List them, the most endangered first, and note which are being replaced already."""
+        survey = SurveyRequest(node=self.request.node, failed=True)
+        try:
+            found = await start(SurveyActivities.survey_etcd, survey, f"failed replicas {self.request.where}")
+            etcds = [each for each in found.etcds if each.replacement is not Replacement.NOT_NEEDED]
+            question = RunningQuery(user_clusters=[each.namespace for each in etcds])
+            running = await start(Runs.find_running_replacements, question, "replacements that run already")
+        except ActivityError as error:
+            why = f"cannot find the failed replicas: {reason_of(error.cause or error)}"
+            raise ApplicationError(why, non_retryable=True) from error
+        self.state.admin_cluster = running.admin_cluster
+        rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
+        self.state.replicas, self.state.not_seen = rows, found.not_seen
+        if (left_out := len(etcds) - len(rows)) > 0:
+            self.state.not_seen = [*found.not_seen, f"{left_out} more have failed: start again for them"]
+        for row in self.at(Stage.ENDED):
+            self._ended(row)
+
+    def _row(self, etcd: SurveyedEtcd, running: RunningReplacements) -> FailedReplica:
+        failed = [each for each in etcd.not_healthy if self.request.node in (None, each.node)]
+        row = FailedReplica(user_cluster=etcd.namespace, stateful_set=etcd.name)
+        if len(failed) == 1:
+            row.replica, row.node = failed[0].pod, failed[0].node
+        replaced = running.replicas.get(etcd.namespace, "")
+        if replaced and replaced.rpartition("-")[0] != etcd.name:
+            why = f"{replaced} of the same namespace is being replaced: start again when that has ended"
+            row.end(Outcome.REFUSED, why, workflow.now())
+        elif run_id := running.run_ids.get(etcd.namespace):
+            row.stage, row.run_id = Stage.ALREADY_RUNNING, run_id
+            row.workflow_id = self._workflow_id_of(row)
+        elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
+            row.end(Outcome.REFUSED, etcd.why, workflow.now())
+        return row
+
+    def _workflow_id_of(self, row: FailedReplica) -> str:
+        return f"{prefix_of(REPLACEMENT_PREFIX, self.state.admin_cluster)}{row.user_cluster}"
+
+    def at(self, *stages: Stage) -> list[FailedReplica]:
+        """Those at one of these stages, the most endangered first."""
+        return [each for each in self.state.replicas if each.stage in stages]
+
+    def next(self, free: int) -> list[FailedReplica]:
+        """Those to replace now; of a user cluster with two failed etcd, one after the other."""
+        busy = {each.user_cluster for each in self.at(Stage.STARTING, Stage.RUNNING)}
+        chosen: list[FailedReplica] = []
+        for row in self.at(Stage.PLANNED):
+            if len(chosen) < free and row.user_cluster not in busy and not self._waits_for_node(row):
+                busy.add(row.user_cluster)
+                row.stage = Stage.STARTING
+                chosen.append(row)
+        return chosen
+
+    def _waits_for_node(self, row: FailedReplica) -> bool:
+        """Whether people are asked here about its node; of several nodes, each replacement asks about its own."""
+        return row.lost_lease is not None and self.state.node_down is None and len(self.lost_nodes()) == 1
+
+    @property
+    def held(self) -> list[FailedReplica]:
+        """Those that have failed past the removal, and wait for people."""
+        return [each for each in self.at(Stage.RUNNING) if each.is_held]
+
+    def too_many_failures(self) -> str:
+        """Why no more may be started; empty if they may."""
+        incomplete, refused = self.state.incomplete + len(self.held), self.state.refused
+        if incomplete >= self.request.max_incomplete:
+            return f"{incomplete} failed past the removal of the member"
+        if refused >= self.request.max_refused:
+            return f"{refused} were refused or rolled back"
+        return ""
+
+    async def plan(self, row: FailedReplica) -> None:
+        """Make the plan that is to be approved; one that the preflight refuses is not replaced."""
+        request = self.request.replacement_of(row)
+        summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
+        try:
+            preflight_result = await start(PreflightActivities.preflight, request, summary)
+        except ActivityError as error:
+            why = f"the preflight failed: {reason_of(error.cause or error)}"
+        else:
+            why = self._why_not(preflight_result.plan)
+        if why:
+            await self._end(row, Outcome.REFUSED, why)
+        elif target := preflight_result.plan.target:
+            row.replica, row.node, row.approved_digest = target.replica, target.node, digest(target)
+            row.digest_without_node = "" if target.node_ready else digest(target.without_node)
+            row.lost_lease = None if target.node_ready else target.node_lease
+            row.explain(
+                "; ".join(
+                    each.evidence for each in preflight_result.plan.checks if each.verdict is Verdict.WARN
+                )
+            )
+            row.stage = Stage.PLANNED
+
+    def _why_not(self, plan: Plan) -> str:
+        target = plan.target
+        if target is None:
+            return refusal(plan)
+        if self.request.node not in (None, target.node):
+            return f"{target.replica} is on {target.node}, not on {self.request.node}"
+        if not target.node_ready and not target.volume_can_move and not target.volume_to_leave:
+            return (
+                f"volume {target.claim} is bound to {target.node}, which is not Ready: bring the node back,"
+                " or start again with --new-volume"
+            )
+        return ""
+
+    async def replace(self, row: FailedReplica) -> None:
+        """Start its replacement, which carries out the approved plan or none, and wait for the end."""
+        row.started_at, row.reason = workflow.now(), ""
+        if child := await self._start(row):
+            try:
+                result = await child
+                outcome, reason = result.outcome, result.reason
+            except ChildWorkflowError as error:
+                outcome, reason = _ending(error.cause)
+            await self._end(row, outcome, reason)
+            self._count(row)
+
+    async def follow(self, row: FailedReplica) -> None:
+        """Wait for the end of a replacement that an earlier run of this workflow has started."""
+        question = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
+        ended = await start(Runs.wait_for_replacement, question, f"the end of {row.workflow_id}")
+        await self._end(row, ended.outcome, ended.reason)
+        self._count(row)
+
+    def hear(self, told: ReplicaEvent) -> None:
+        """Note that a replacement waits for people past the removal."""
+        for row in self.at(Stage.RUNNING):
+            if row.run_id == told.run_id and told.event is WaitReason.HELD:
+                row.is_held = True
+                row.explain(f"held: {told.reason}")
+
+    async def _end(self, row: FailedReplica, outcome: Outcome, reason: str) -> None:
+        """Note the end; a member that serves again, as after its pod has moved, did not have to be replaced."""
+        nothing_done = outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
+        if nothing_done and await self._serves_again(row):
+            row.recover(f"it serves again; {reason}", workflow.now())
+        else:
+            row.end(outcome, reason, workflow.now())
+        self._ended(row)
+
+    async def _serves_again(self, row: FailedReplica) -> bool:
+        survey = SurveyRequest(user_cluster=row.user_cluster)
+        try:
+            found = await start(SurveyActivities.survey_etcd, survey, f"does {row.user_cluster} serve again?")
+        except ActivityError:
+            return False
+        mine = [
+            each
+            for each in found.etcds
+            if (each.namespace, each.name) == (row.user_cluster, row.stateful_set)
+        ]
+        return bool(mine) and not mine[0].not_healthy
+
+    async def _start(
+        self, row: FailedReplica
+    ) -> workflow.ChildWorkflowHandle[None, ReplacementResult] | None:
+        """Start it as a child that outlives its parent; None if somebody else has started one."""
+        row.workflow_id = self._workflow_id_of(row)
+        request, approval = self.request.replacement_of(row), self.state.approved
+        if approval is None:
+            raise ApplicationError(f"nobody has approved {row.workflow_id}", non_retryable=True)
+        approved = ApprovedPlan(
+            digest=row.approved_digest,
+            digest_without_node=row.digest_without_node,
+            approval=approval,
+            node_down=self.state.node_down if row.lost_lease is not None else None,
+            lost_lease=row.lost_lease,
+        )
+        try:
+            child = await workflow.start_child_workflow(
+                "ReplaceEtcdReplica",
+                args=[request.model_dump(mode="json", exclude_unset=True), approved],
+                id=row.workflow_id,
+                result_type=ReplacementResult,
+                parent_close_policy=workflow.ParentClosePolicy.ABANDON,
+                cancellation_type=workflow.ChildWorkflowCancellationType.ABANDON,
+                static_summary=f"replace {row.replica} of {row.user_cluster}",
+            )
+        except WorkflowAlreadyStartedError:
+            row.stage = Stage.ALREADY_RUNNING
+            return None
+        row.stage, row.run_id = Stage.RUNNING, child.first_execution_run_id or ""
+        return child
+
+    def lost_nodes(self) -> list[str]:
+        """The nodes that are not Ready, of replicas that are to be replaced."""
+        rows = self.at(Stage.PLANNED, Stage.STARTING, Stage.RUNNING)
+        return sorted({each.node for each in rows if each.lost_lease is not None})
+
+    def _count(self, row: FailedReplica) -> None:
+        self.state.incomplete += row.outcome in (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
+        self.state.refused += row.outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
+
+
+def _ending(cause: BaseException | None) -> tuple[Outcome, str]:
+    """The outcome that the error of a replacement stands for (docs/contract.md, Outcomes), and its reason."""
+    if isinstance(cause, ApplicationError):
+        if not cause.details:
+            return Outcome.REFUSED, cause.message
+        return ReplacementResult.model_validate(cause.details[0]).outcome, cause.message
+    if isinstance(cause, CancelledError):
+        return Outcome.CANCELLED, "cancelled before the member was removed; everything is put back"
+    return Outcome.INTERRUPTED, f"ended from outside: {cause}"

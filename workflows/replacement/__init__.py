@@ -1,0 +1,1 @@
+"""The procedures of `ReplaceEtcdReplica`. `runbook.py` is the main procedure, and calls the others."""
