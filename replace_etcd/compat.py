@@ -129,6 +129,7 @@ MOVED = {
     "workflows.chronicle": "workflows.engine.audit",
     "workflows.conversation": "workflows.engine.questions",
     "workflows.endings": "workflows.engine.report",
+    "workflows.engine.deleted_node": "workflows.engine.approval",
     "workflows.engine.failed_replicas": "workflows.fleet.replicas",
     "workflows.engine.one_approval": "workflows.fleet.approval",
     "workflows.engine.recovery": "workflows.replacement.recovery",
@@ -141,6 +142,7 @@ MOVED = {
 """For a released module, the modules that have its contents today, separated by spaces."""
 
 RENAMED = {
+    "replace_etcd.runtime.logs": {"LoggedError": "ReplacementError"},
     "replace_etcd.api.answer_routes": {"Verdict": "ApprovalBody"},
     "replace_etcd.audit.views": {"Story": "ReplacementDetails"},
     "replace_etcd.etcd.command_results": {"Answer": "CommandOutcome", "AnswerKind": "OutcomeKind"},
@@ -194,6 +196,13 @@ RENAMED = {
 """For a module of today, the released names of its classes and functions, each with today's name."""
 
 MEMBERS: dict[str, dict[str, str]] = {
+    "workflows.engine.audit.AuditTrail": {
+        "told": "event_count",
+        "asks": "note_question",
+        "ends": "note_result",
+    },
+    "workflows.engine.parent.Parent": {"tell": "notify"},
+    "workflows.fleet.replicas.FailedReplicas": {"hear": "note_event"},
     "replace_etcd.kubernetes.shapes.known_shapes.KnownShape": {"way_back": "join_method"},
     "replace_etcd.preflight.state.PreflightState": {"in_its_turn": "follows_earlier_removal"},
     "replace_etcd.record.by_hand.steps.Steps": {"pins": "target"},
@@ -202,7 +211,13 @@ MEMBERS: dict[str, dict[str, str]] = {
     "replace_etcd.step.StepOptions": {"order": "input"},
     "workflows.engine.errors.StepFailed": {"is_late": "lost_lock"},
     "workflows.engine.removal.Removal": {"has_way_back": "can_roll_back"},
-    "workflows.engine.steps.Steps": {"pins": "target", "way_back": "can_roll_back"},
+    "workflows.engine.steps.Steps": {
+        "removal": "member_removal.state",
+        "how_much_is_back": "rollback_summary",
+        "knows_all_that_was_begun": "covers_earlier_runs",
+        "pins": "target",
+        "way_back": "can_roll_back",
+    },
     "replace_etcd.models.discovery.HostedEtcd": {"way_back": "join_method"},
     "replace_etcd.models.janitor.TakenOver": {"pins": "target"},
     "replace_etcd.models.plan.Plan": {"pins": "target"},
@@ -276,14 +291,16 @@ def _alias_members(cls: Any, members: dict[str, str]) -> None:
 class _Alias:
     """An attribute that stands for another attribute of the same object."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, path: str) -> None:
+        *self._parents, self._name = path.split(".")
 
     def __get__(self, instance: object, owner: type) -> Any:
-        return getattr(owner, self._name, self) if instance is None else getattr(instance, self._name)
+        if instance is None:
+            return self if self._parents else getattr(owner, self._name, self)
+        return getattr(functools.reduce(getattr, self._parents, instance), self._name)
 
     def __set__(self, instance: object, value: Any) -> None:
-        setattr(instance, self._name, value)
+        setattr(functools.reduce(getattr, self._parents, instance), self._name, value)
 
 
 def _with_keywords(function: Callable[..., Any], keywords: dict[str, str]) -> Callable[..., Any]:

@@ -1,4 +1,7 @@
-"""A step: an activity that heartbeats, and declares beside its name what the workflow has to know about it."""
+"""`@step` declares an activity together with its timeouts, its summary and its compensations.
+
+Every step sends heartbeats, and reports its errors under the type names that the retry policies use.
+"""
 
 import asyncio
 import functools
@@ -13,15 +16,17 @@ from typing import Any, ParamSpec, TypeVar
 from pydantic import BaseModel
 from temporalio import activity
 
+from replace_etcd.errors import ReplacementError
 from replace_etcd.models.steps import StepResult
 
 HEARTBEAT_SECONDS = 2.0
 HOUR = 3600.0
 MONTH = 30 * 24 * HOUR  # for steps that end by themselves when there is no progress
 FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
-"""Priorities, for when more steps are due than a worker does at once, as with hundreds of replacements.
+"""Priorities, which matter when more steps are due than a worker has slots, as with hundreds of replacements.
 
-Steps that restore something come first, and those during which the survivors have no PodDisruptionBudget."""
+First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
+Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
 _progress: ContextVar[list[str]] = ContextVar("progress")
@@ -29,31 +34,38 @@ _progress: ContextVar[list[str]] = ContextVar("progress")
 
 @dataclass(frozen=True)
 class StepOptions:
-    """What the workflow has to know about a step."""
+    """The options of a step, from which the workflow builds the call of the activity."""
 
     input: type[BaseModel]
-    """Its input."""
+    """The model of the step's input."""
     attempt: float
     """Seconds that one attempt may take."""
     total: float | None = None
-    """Seconds for all attempts together, with a minute or more to wait for a free worker; None: without limit.
+    """Seconds for all attempts together, including a minute or more to wait for a free worker; None means no limit.
 
-    A compensation is repeated without limit in any case."""
+    A step that runs as a compensation is always retried without limit."""
     limit: str = ""
-    """The field of the request's `limits` that is added to both."""
+    """The field of the request's `limits` that is added to both `attempt` and `total`."""
     waits: bool = False
-    """Whether it waits for others: another replacement, a budget, a node, a person. Such steps have a task queue of
-    their own, so that a worker whose slots are all waiting there still does the other steps."""
+    """Whether the step waits for another replacement, a PodDisruptionBudget, a node or a person. Such steps have their
+    own task queue, so that they cannot occupy all of a worker's slots."""
     interruptible: bool = False
-    """Whether a stop ends it at once; the others are short, and run to their end."""
+    """Whether a request to stop cancels the step; other steps are short, and run to their end."""
     gives_back: bool = False
-    """Whether it restores something that the replacement had removed or changed."""
+    """Whether the step restores something that the replacement had removed or changed."""
     priority: int = IN_TURN
     undo: tuple[str, ...] = ()
-    """The compensations that are due from the moment that the step is requested."""
+    """The compensations that are due from the moment that the step is scheduled."""
+    summary: Summary = ""
+    """The step's line in the history and in `watch`: a format string for the fields of its input, or a function."""
+
+    def summary_of(self, input: BaseModel) -> str:
+        """Return the summary for one input."""
+        return self.summary(input) if callable(self.summary) else self.summary.format_map(dict(input))
 
 
 def step(
+    summary: Summary = "",
     *,
     attempt: float,
     total: float | None = None,
@@ -69,8 +81,11 @@ def step(
     def declare(function: Callable[P, Awaitable[R]]) -> Callable[P, Awaitable[R]]:
         @functools.wraps(function)
         async def run(*args: P.args, **kwargs: P.kwargs) -> R:
-            async with _heartbeats(function.__name__):
-                result = await function(*args, **kwargs)
+            try:
+                async with _heartbeats(function.__name__):
+                    result = await function(*args, **kwargs)
+            except ReplacementError as error:
+                raise _for_temporal(error) from None
             info = activity.info()
             times = {
                 "started_at": info.scheduled_time,
@@ -81,7 +96,9 @@ def step(
 
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
         input = takes[0] if takes else BaseModel
-        options = StepOptions(input, attempt, total, limit, waits, interruptible, gives_back, priority, undo)
+        options = StepOptions(
+            input, attempt, total, limit, waits, interruptible, gives_back, priority, undo, summary
+        )
         setattr(run, "step_options", options)  # noqa: B010 - mypy knows no such attribute of a function
         return activity.defn(name=function.__name__)(run)
 
@@ -89,19 +106,32 @@ def step(
 
 
 def options_of(declared: Callable[..., Any]) -> StepOptions:
-    """Return what a step declares."""
+    """Return the options that a step was declared with."""
     options: StepOptions = getattr(declared, "step_options")  # noqa: B009
     return options
 
 
+def _for_temporal(error: ReplacementError) -> ReplacementError:
+    """Return the error as Temporal should record it: with its released type name, and without its stack trace.
+
+    Temporal takes the type of a failure from the name of its class, and that type decides about a retry. A stack trace
+    would only enlarge the history with each retry.
+    """
+    if type(error).__name__ != error.type_name:
+        error.__class__ = type(error.type_name, (type(error),), {})
+    return error.with_traceback(None)
+
+
 @asynccontextmanager
 async def _heartbeats(name: str) -> AsyncIterator[None]:
-    """Heartbeat in the background: the answers tell a step that it was cancelled, or its workflow ended."""
+    """Send heartbeats in the background; Temporal's responses report a cancellation, or the end of the workflow."""
     progress = [name]
     token = _progress.set(progress)
 
     async def beat() -> None:
-        if activity.info().attempt == 1:  # most steps end before, and each heartbeat is a write for Temporal
+        if (
+            activity.info().attempt == 1
+        ):  # most steps end before the first heartbeat, and each heartbeat is a write for Temporal
             await asyncio.sleep(HEARTBEAT_SECONDS)
         while True:
             activity.heartbeat(progress[0])
@@ -118,6 +148,6 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
 
 
 def report_progress(text: str) -> None:
-    """Say how far this step is; `watch` and the Web UI show it, as its last heartbeat."""
+    """Report the progress of the current step as a heartbeat, which `watch` and the Web UI show."""
     _progress.get()[:] = [text]
     activity.heartbeat(text)

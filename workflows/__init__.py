@@ -1,4 +1,4 @@
-"""The workflows: which activity runs when, and what follows from its result. Deterministic, so without any I/O."""
+"""The workflows decide which activity runs when. Temporal replays them, so they are deterministic and do no I/O."""
 
 from temporalio import workflow
 

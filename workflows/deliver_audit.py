@@ -1,8 +1,8 @@
-"""`DeliverAudit`: tells the audit, or people, what a run that has ended could not tell itself."""
+"""`DeliverAudit`: delivers the audit events and notifications that a run could not deliver before it ended."""
 
 from temporalio import workflow
 
-from workflows.engine.delivery import BY_A_RUN_OF_ITS_OWN, WORKFLOW_TYPE, deliver
+from workflows.engine.delivery import IN_SEPARATE_WORKFLOW, WORKFLOW_TYPE, deliver
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.steps import Undelivered
@@ -10,9 +10,9 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=WORKFLOW_TYPE)
 class DeliverAudit:
-    """Delivers what was left over: the audit's store, or a receiver, was out of reach."""
+    """Retries a delivery to an audit database or a notification receiver that was unreachable."""
 
     @workflow.run
     async def run(self, undelivered: Undelivered) -> None:
-        """Try until it gets through."""
-        await deliver(undelivered, BY_A_RUN_OF_ITS_OWN)
+        """Retry the delivery until it succeeds, for at most 30 days."""
+        await deliver(undelivered, IN_SEPARATE_WORKFLOW)

@@ -14,11 +14,11 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=WORKFLOW_TYPE)
 class DiscoverEtcd:
-    """Asks the worker what it sees."""
+    """Lists the etcd StatefulSets that the worker can read."""
 
     @workflow.run
     async def run(self, submitted: Any = None) -> Discovery:
-        """Run it; the argument is the JSON of a `DiscoveryRequest`, or nothing."""
+        """Run the workflow; `submitted` is the JSON of a `DiscoveryRequest`, or nothing."""
         request = accept(DiscoveryRequest, submitted or {})
         summary = f"etcd in {request.user_cluster or 'the admin cluster'}"
         seen = await start(DiscoveryActivities.discover_etcd, request, summary)

@@ -1,7 +1,7 @@
 """`DiagnoseWorker`: whether the worker of this task queue could carry out a replacement; read-only.
 
-A workflow, and not a command with a kubeconfig of its own, since only the worker's own view counts: its identity, its
-network, its settings.
+This is a workflow, and not a command with its own kubeconfig, because the answer depends on the worker's identity,
+network and settings.
 """
 
 from typing import Any
@@ -20,11 +20,11 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=WORKFLOW_TYPE)
 class DiagnoseWorker:
-    """Asks the worker what it sees."""
+    """Checks the worker's access, rights and settings."""
 
     @workflow.run
     async def run(self, submitted: Any = None) -> DoctorReport:
-        """Run it; the argument is the JSON of a `DoctorRequest`, or nothing."""
+        """Run the workflow; `submitted` is the JSON of a `DoctorRequest`, or nothing."""
         request = accept(DoctorRequest, submitted or {})
         about = f" and {request.user_cluster}" if request.user_cluster else ""
         summary = f"the worker's view of the admin cluster{about}"

@@ -1,7 +1,7 @@
 """`ReplaceFailedReplicas`: every failed replica of the admin cluster, or of one node, under one approval.
 
-It finds them, makes a plan for each, asks once, and starts a `ReplaceEtcdReplica` for each, the most endangered first.
-Those outlive it: whatever becomes of this run, a replacement that has begun comes to an end of its own.
+The workflow finds the replicas, makes a plan for each, asks for approval once, and starts a `ReplaceEtcdReplica` for
+each, the most endangered etcd first. These children run to their end even if this workflow is cancelled or terminated.
 """
 
 import asyncio
@@ -39,10 +39,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal.text_limits import show_page
 
 PLANS_AT_ONCE = 10
-MOST_STEPS = 500
-"""A result has at most 2 MB; `replicas` has them all."""
-MOST_EVENTS = 8_000
-"""Histories stay below 10,000 events; a server may suggest a new one earlier, by its size."""
+MAX_STEPS_IN_RESULT = 500
+"""A result is limited to 2 MB; its field `replicas` still lists every replica."""
+MAX_HISTORY_EVENTS = 8_000
+"""The workflow continues as new before 10,000 events, or earlier if the server suggests that."""
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
@@ -51,28 +51,28 @@ class ReplaceFailedReplicas:
 
     @workflow.init
     def __init__(self, submitted: Any = None, state: Continued | None = None) -> None:
-        """The state is there before the first signal: a replacement may tell of itself while a new history begins."""
+        """Take the state here and not in `run`: a child may send a signal right after a continue-as-new."""
         del submitted
-        self._audit = AuditTrail(self._show)
-        self._replicas = FailedReplicas(state, self._tell_of)
-        self._people = FleetApproval(self._replicas, self._audit, self._show)
+        self._audit = AuditTrail(self._publish)
+        self._replicas = FailedReplicas(state, self._audit_replica)
+        self._approval = FleetApproval(self._replicas, self._audit, self._publish)
         self._outcome: Outcome | None = None
         self._reason = ""
 
     @workflow.run
     async def run(self, submitted: Any = None, state: Continued | None = None) -> FailedReplicasResult:
-        """Run it; the argument is the JSON of a `FailedReplicasRequest`, or nothing."""
+        """Run the workflow; `submitted` is the JSON of a `FailedReplicasRequest`, or nothing."""
         self._replicas.request = request = accept(FailedReplicasRequest, submitted or {})
         where = request.node or "the admin cluster"
         self._audit.begin_about(request, where, None, told=state.told if state else 0)
-        self._name_them()
-        # In a task of its own, so that a cancel does not look like a step that failed.
+        self._audit_replica_count()
+        # The work has a task of its own, so that a cancellation does not look like a failed step.
         work = asyncio.create_task(self._find_and_replace())
         try:
             await workflow.wait([work])
             outcome, reason = work.result()
         except asyncio.CancelledError:
-            work.cancel()  # what follows the replacements that run is in tasks of its own
+            work.cancel()  # the tasks that wait for running replacements are not cancelled
             outcome, reason = Outcome.CANCELLED, "stopped: no more are started, and those that run continue"
         self._replicas.starts_no_more = True
         await workflow.wait_condition(
@@ -84,108 +84,108 @@ class ReplaceFailedReplicas:
         replicas = self._replicas
         if not replicas.state.replicas:
             await replicas.find()
-            self._name_them()
+            self._audit_replica_count()
         while found := replicas.at(Stage.FOUND)[:PLANS_AT_ONCE]:
             await asyncio.gather(*(replicas.plan(each) for each in found))
-            self._show()
-            await self._continue_if_long()
+            self._publish()
+            await self._continue_as_new_if_needed()
         planned = replicas.at(Stage.PLANNED)
         if replicas.request.dry_run:
             return Outcome.PLANNED if planned else Outcome.REFUSED, ""
-        if planned and not replicas.state.approved and (why := await self._people.why_not_approved()):
+        if planned and not replicas.state.approved and (why := await self._approval.why_not_approved()):
             return Outcome.DECLINED, f"{why}; nothing was changed"
         reason = await self._replace_all()
         return worst_outcome(replicas.state.replicas), reason
 
     async def _replace_all(self) -> str:
-        """Replace a few at a time until all have ended; returns why it stopped earlier."""
+        """Run a few replacements at a time until all have ended; returns the reason if some were never started."""
         replicas = self._replicas
         tasks = [asyncio.create_task(replicas.follow(each)) for each in replicas.at(Stage.RUNNING)]
         while True:
             why = replicas.too_many_failures() if replicas.at(Stage.PLANNED) else ""
-            if why and (left := await self._people.why_stopped_by_failures(why)):
+            if why and (left := await self._approval.why_stopped_by_failures(why)):
                 return left
             chosen = replicas.next(replicas.request.at_once - len(tasks))
             tasks += [asyncio.create_task(replicas.replace(each)) for each in chosen]
-            self._show()
+            self._publish()
             if not tasks and not replicas.at(Stage.PLANNED):
                 return ""
             if not tasks:
-                if left := await self._people.why_stopped_by_node():
+                if left := await self._approval.why_stopped_by_node():
                     return left
                 continue
             done, tasks = await workflow.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 task.result()
-            if _is_long():
+            if _history_is_long():
                 await workflow.wait_condition(lambda: not replicas.at(Stage.STARTING))
-                await self._continue_if_long()
+                await self._continue_as_new_if_needed()
 
-    async def _continue_if_long(self) -> None:
-        """Go on with a new history; replacements that are running are followed from there."""
-        if _is_long():
-            told = -1
-            while told != self._audit.told:  # a replacement may end while the audit is told
-                told = self._audit.told
+    async def _continue_as_new_if_needed(self) -> None:
+        """Continue with a new history if this one is long; the next run waits for the running replacements."""
+        if _history_is_long():
+            delivered = -1
+            while delivered != self._audit.event_count:  # a replacement may end during the delivery
+                delivered = self._audit.event_count
                 await self._audit.conclude()
-            self._replicas.state.told = told
+            self._replicas.state.told = delivered
             request = self._replicas.request.model_dump(mode="json", exclude_unset=True)
             workflow.continue_as_new(args=[request, self._replicas.state])
 
-    def _name_them(self) -> None:
-        """In the place of one replica, the audit and people are told how many there are."""
+    def _audit_replica_count(self) -> None:
+        """Where an event or a notification names the replica, give the number of failed replicas instead."""
         if number := len(self._replicas.state.replicas):
             self._audit.bind(f"{number} failed replica{'' if number == 1 else 's'}")
 
-    def _tell_of(self, replica: FailedReplica) -> None:
-        """Each replica is a line on the page in the audit, which shows a step by its summary."""
+    def _audit_replica(self, replica: FailedReplica) -> None:
+        """Audit an ended replacement as one step, so that each replica is one line on the audit's page."""
         which = f"{replica.replica or replica.stateful_set} of {replica.user_cluster}"
         step = replica.as_step().model_copy(update={"summary": f"{which}: {replica.state}"})
         self._audit.step(step, self._phase, None)
 
     async def _finish(self, outcome: Outcome, reason: str) -> FailedReplicasResult:
-        """The result; it is the detail of an error unless all went well, as that of one replacement."""
+        """Return the result. Unless the outcome is good, raise an error that has the result as its detail."""
         state = self._replicas.state
         found = in_words(state.replicas) or "no failed replica was found"
-        # The line of a replica has only the beginning of its reason; a plan is shown with all of them.
+        # A replica's line has only the start of its reason, so one reason is given in full; a plan shows all.
         first = "" if self._replicas.request.dry_run else first_reason(state.replicas, outcome)
         self._outcome, self._reason = (
             outcome,
             "; ".join(filter(None, [found, first, reason, *state.not_seen])),
         )
-        self._show()
+        self._publish()
         result = FailedReplicasResult(
             outcome=outcome,
             reason=self._reason,
             approved_by=state.approved.approver if state.approved else None,
-            steps=self.progress().steps[:MOST_STEPS],
+            steps=self.progress().steps[:MAX_STEPS_IN_RESULT],
             replicas=state.replicas,
             counts=counts(state.replicas),
         )
-        self._audit.ends(result)
+        self._audit.note_result(result)
         await self._audit.conclude()
         if outcome in GOOD:
             return result
         kind = ERROR_TYPES.get(outcome, "Stopped")
         raise ApplicationError(self._reason, result, type=kind, non_retryable=True)
 
-    def _show(self) -> None:
-        rows, people = self._replicas.state.replicas, self._people
-        reason = people.open.why if people.open else self._reason
-        shown = page(workflow.info().workflow_id, rows, reason=reason, choices=people.choices)
+    def _publish(self) -> None:
+        rows, approval = self._replicas.state.replicas, self._approval
+        reason = approval.open.why if approval.open else self._reason
+        shown = page(workflow.info().workflow_id, rows, reason=reason, choices=approval.choices)
         show_page(shown)
 
     @workflow.query(name="progress")
     def progress(self) -> Progress:
-        """How far it is, with one step for each replica that has ended."""
-        question, ended = self._people.open, self._replicas.at(Stage.ENDED, Stage.RECOVERED)
+        """Return the progress, with one step for each replacement that has ended."""
+        question, ended = self._approval.open, self._replicas.at(Stage.ENDED, Stage.RECOVERED)
         return Progress(
             phase=self._phase,
             outcome=self._outcome,
             steps=[each.as_step() for each in sorted(ended, key=lambda each: str(each.ended_at))],
             waiting_for=question.waiting_for if question else None,
             waiting_since=question.since if question else None,
-            choices=self._people.choices,
+            choices=self._approval.choices,
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
         )
@@ -194,61 +194,61 @@ class ReplaceFailedReplicas:
     def _phase(self) -> Phase:
         if self._outcome:
             return Phase.DONE
-        if question := self._people.open:
+        if question := self._approval.open:
             return Phase.WAITING_FOR_APPROVAL if question.waiting_for == APPROVAL else Phase.HELD
         return Phase.PROTECTING if self._replicas.state.approved else Phase.PREFLIGHT
 
     @workflow.query(name="replicas")
     def replicas(self) -> list[FailedReplica]:
-        """Every failed replica, and what has become of it."""
+        """Return every failed replica with its stage and its outcome."""
         return self._replicas.state.replicas
 
     @workflow.update(name="approve")
     async def approve(self, approval: Approval) -> None:
-        """Replace those that are planned."""
-        self._people.approve(approval)
+        """Approve the plans of all replicas."""
+        self._approval.approve(approval)
 
     @workflow.update(name="decline")
     async def decline(self, approval: Approval) -> None:
-        """Replace none."""
-        self._people.decline(approval)
+        """Decline the plans, so that no replica is replaced."""
+        self._approval.decline(approval)
 
     @workflow.update(name="resolve")
     async def resolve(self, resolution: Resolution) -> None:
-        """After too many failures: go on with the rest, or end."""
-        self._people.resolve(resolution)
+        """End a hold: `retry` starts the remaining replacements, and `abandon` ends the run."""
+        self._approval.resolve(resolution)
 
     @workflow.update(name="confirm_node_down")
     async def confirm_node_down(self, reason: SignedReason) -> None:
-        """Stand for it that the machine is off, for every replica on it."""
-        self._people.confirm_node_down(reason)
+        """Confirm that the machine is off, for every replica on that node."""
+        self._approval.confirm_node_down(reason)
 
     @workflow.signal(name="replica_told")
     def replica_told(self, told: ReplicaEvent) -> None:
-        """A replacement that this run has started waits for people, or has ended."""
-        self._replicas.hear(told)
-        self._show()
+        """Receive the report that a child is on hold, or has ended."""
+        self._replicas.note_event(told)
+        self._publish()
 
     @approve.validator
     def _may_approve(self, approval: Approval) -> None:
         del approval
-        self._people.must_wait_for("approve")
+        self._approval.must_wait_for("approve")
 
     @decline.validator
     def _may_decline(self, approval: Approval) -> None:
         del approval
-        self._people.must_wait_for("decline")
+        self._approval.must_wait_for("decline")
 
     @resolve.validator
     def _may_resolve(self, resolution: Resolution) -> None:
-        self._people.must_wait_for(f"resolve {resolution.choice.value}")
+        self._approval.must_wait_for(f"resolve {resolution.choice.value}")
 
     @confirm_node_down.validator
     def _may_confirm_node_down(self, reason: SignedReason) -> None:
         del reason
-        self._people.must_wait_for("confirm_node_down")
+        self._approval.must_wait_for("confirm_node_down")
 
 
-def _is_long() -> bool:
+def _history_is_long() -> bool:
     info = workflow.info()
-    return info.get_current_history_length() > MOST_EVENTS or info.is_continue_as_new_suggested()
+    return info.get_current_history_length() > MAX_HISTORY_EVENTS or info.is_continue_as_new_suggested()

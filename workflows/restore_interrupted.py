@@ -1,7 +1,7 @@
 """`RestoreInterruptedReplacement`: the janitor, for replacements that were ended from outside.
 
-A terminated workflow runs no compensation. So a Schedule starts this one every minute: it looks at every record,
-and has each interrupted replacement put back, or to rest safely, by a run of its own.
+A terminated workflow runs no compensation. So a Schedule starts this workflow every minute. It reads every record, and
+for each interrupted replacement starts a child workflow that rolls back, or after a removal leaves a safe state.
 """
 
 import asyncio
@@ -49,24 +49,24 @@ with workflow.unsafe.imports_passed_through():
     )
     from replace_etcd.temporal.text_limits import keyword, show_page
 
-# What only a person may have put back: nobody can tell whether it lives, or it has ended and waits for the next start.
-ON_A_WORD = (JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED)
+# Records that are taken over only on request: their run may still be alive, or has left them for the next start.
+NEEDS_A_PERSON = (JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED)
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
 class RestoreInterruptedReplacement:
-    """Puts back what a replacement that was ended from outside has left, or lets it rest where it is safe."""
+    """Rolls back a replacement that was terminated, or leaves it in a safe state if its member is removed."""
 
     def __init__(self) -> None:
-        self._steps = Steps(self._show)
+        self._steps = Steps(self._publish)
         self._compensations = Compensations(self._steps)
         self._records: list[Restored] = []
 
     @workflow.run
     async def run(self, submitted: Any = None) -> RestoreResult:
-        """Run it; the argument is the JSON of a `RestoreRequest`, or nothing: then every record is looked at.
+        """Run the workflow; `submitted` is the JSON of a `RestoreRequest`, or nothing to check every record.
 
-        A cancel does not stop it: what it carries out are compensations.
+        The workflow ignores a cancellation, because it only runs compensations.
         """
         request = accept(RestoreRequest, submitted or {})
         work = asyncio.create_task(self._work(request))
@@ -84,37 +84,37 @@ class RestoreInterruptedReplacement:
         )
         self._records = found.records
         if name is None:
-            self._records = [await self._see_to(record, found.admin_cluster) for record in found.records]
+            self._records = [await self._dispatch(record, found.admin_cluster) for record in found.records]
         elif found.records:
-            self._label(found.records[0], request)
+            self._set_search_attributes(found.records[0], request)
             self._records = [await self._restore(found.records[0], request)]
-        self._show()
+        self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:
                 await hand_over(*of_interrupted(record))
         return RestoreResult(records=self._records)
 
-    async def _see_to(self, found: Restored, admin_cluster: str) -> Restored:
-        """In a sweep: each restoration is a run of its own, under an id that keeps a second one out."""
+    async def _dispatch(self, found: Restored, admin_cluster: str) -> Restored:
+        """Start a child workflow for one interrupted replacement; its workflow ID prevents a second restoration."""
         if found.verdict is JanitorAction.STUCK:
             return await self._protect(found)
         if found.verdict is not JanitorAction.INTERRUPTED:
             return found
-        wanted = f"{prefix_of(ID_PREFIX, admin_cluster)}{found.user_cluster}"
+        workflow_id = f"{prefix_of(ID_PREFIX, admin_cluster)}{found.user_cluster}"
         try:
             await workflow.start_child_workflow(
                 WORKFLOW_TYPE,
                 RestoreRequest(user_cluster=found.user_cluster),
-                id=wanted,
+                id=workflow_id,
                 parent_close_policy=workflow.ParentClosePolicy.ABANDON,
-                static_summary=f"put back what {found.workflow_id} has left",
+                static_summary=f"restore after the interruption of {found.workflow_id}",
             )
         except WorkflowAlreadyStartedError:
-            return found.model_copy(update={"reason": f"{wanted} is at it already"})
-        return found.model_copy(update={"reason": f"{wanted} is started"})
+            return found.model_copy(update={"reason": f"{workflow_id} is already running"})
+        return found.model_copy(update={"reason": f"{workflow_id} is started"})
 
     async def _protect(self, found: Restored) -> Restored:
-        """Nobody may take such a record; what is always safe is done, and one that fails does not stop the sweep."""
+        """A stuck run's record must not be taken over, so only protect its survivors with a PodDisruptionBudget."""
         input = ProtectInput(user_cluster=found.user_cluster, why=found.reason)
         try:
             done = await start(Janitor.protect_stuck_replacement, input, f"a budget for {found.user_cluster}")
@@ -125,17 +125,19 @@ class RestoreInterruptedReplacement:
         return found.model_copy(update={"reason": f"{found.reason}; {done.note}"})
 
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:
-        """Take the record over, then undo, or rest: by the furthest phase that its run has reached."""
-        by_hand = _words(request) if found.verdict in ON_A_WORD else None
+        """Take over the record, and run the compensations for the furthest phase that the interrupted run reached."""
+        by_hand = _takeover_reason(request) if found.verdict in NEEDS_A_PERSON else None
         if found.verdict is not JanitorAction.INTERRUPTED and by_hand is None:
             return found
         try:
             taken = await self._take_over(found, by_hand)
-            reason = await self._put_back(found, taken, by_hand)
-        except StepFailed as late:
-            return self._ended(found, JanitorAction.LOST, f"{late.why}; this run changes nothing any more")
+            reason = await self._compensate(found, taken, by_hand)
+        except StepFailed as lost:
+            return self._with_result(
+                found, JanitorAction.LOST, f"{lost.why}; this run changes nothing any more"
+            )
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
-        return self._ended(found, found.verdict, reason, Outcome.INTERRUPTED)
+        return self._with_result(found, found.verdict, reason, Outcome.INTERRUPTED)
 
     async def _take_over(self, found: Restored, by_hand: str | None) -> TakenOver:
         info = workflow.info()
@@ -158,8 +160,8 @@ class RestoreInterruptedReplacement:
                 raise StepFailed("take_over_record", "LockLost", error.cause.message) from error
             raise
 
-    async def _put_back(self, found: Restored, taken: TakenOver, by_hand: str | None) -> str:
-        """The same ways back that a run takes itself; returns the reason that is written down."""
+    async def _compensate(self, found: Restored, taken: TakenOver, by_hand: str | None) -> str:
+        """Run the same compensations as the replacement itself would; returns the reason to record."""
         steps = self._steps
         steps.bind(taken.target, Limits(), previous_run_ids=taken.previous_run_ids)
         steps.enter(taken.furthest)
@@ -169,32 +171,32 @@ class RestoreInterruptedReplacement:
             ended = f"{found.workflow_id} was taken over by hand while {found.phase.value}: {by_hand}"
         if found.reason:
             ended = f"{ended}; before that: {found.reason}"
-        settled = await self._settled(taken)
+        settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
             await self._compensations.roll_back()
-            return f"{ended}; {steps.how_much_is_back}"
+            return f"{ended}; {steps.rollback_summary}"
         removed = settled.is_removed
         stays = what_stays(taken.furthest, taken.target, removed=removed)
         reason = f"{ended}; {stays}; the next start continues from there"
-        return await self._rest(reason, removed=removed)
+        return await self._leave_safe(reason, removed=removed)
 
-    async def _settled(self, taken: TakenOver) -> RemovalSettled:
-        """Whether a removal may have been sent: then there is no way back."""
+    async def _settle_removal(self, taken: TakenOver) -> RemovalSettled:
+        """Find out whether a removal may have been sent, which rules out a rollback."""
         if taken.furthest not in PAST_THE_REMOVAL:
             return RemovalSettled(may_be_sent=False)
-        settled = await self._steps.run_compensation(Members.settle_removal, "was a removal sent?")
-        past_it = taken.furthest is not Phase.REMOVING or settled.only_an_earlier_one
-        return settled.model_copy(update={"is_removed": past_it or settled.is_removed})
+        settled = await self._steps.run_compensation(Members.settle_removal)
+        was_applied = taken.furthest is not Phase.REMOVING or settled.only_an_earlier_one
+        return settled.model_copy(update={"is_removed": was_applied or settled.is_removed})
 
-    async def _rest(self, reason: str, *, removed: bool) -> str:
+    async def _leave_safe(self, reason: str, *, removed: bool) -> str:
         if more := await self._compensations.rest_safely(removed=removed):
             reason = f"{reason}; {more}"
         await self._steps.run_compensation(
-            Record.close_replacement_record, "write down why", outcome=Outcome.INTERRUPTED, reason=reason
+            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason
         )
         return reason
 
-    def _ended(
+    def _with_result(
         self, found: Restored, verdict: JanitorAction, reason: str, outcome: Outcome | None = None
     ) -> Restored:
         steps = self._steps
@@ -209,8 +211,8 @@ class RestoreInterruptedReplacement:
             }
         )
 
-    def _label(self, found: Restored, request: RestoreRequest) -> None:
-        """Found in Temporal by the same attributes as the replacement that was interrupted."""
+    def _set_search_attributes(self, found: Restored, request: RestoreRequest) -> None:
+        """Give this run the search attributes of the interrupted replacement, so that one query finds both."""
         workflow.upsert_search_attributes(
             [
                 USER_CLUSTER.value_set(found.user_cluster),
@@ -220,15 +222,15 @@ class RestoreInterruptedReplacement:
             ]
         )
 
-    def _show(self, tells_phase: bool = True) -> None:
-        """Phase and page follow what is done."""
-        if tells_phase and self._steps.phase is not Phase.PREFLIGHT:
+    def _publish(self, upserts_phase: bool = True) -> None:
+        """Update the search attribute of the phase, and the page in the Web UI."""
+        if upserts_phase and self._steps.phase is not Phase.PREFLIGHT:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(restored_details(self._records, self._steps.done, self._steps.current))
 
 
-def _words(request: RestoreRequest) -> str | None:
-    """Why the record may be taken, and who says so; None where nobody does."""
+def _takeover_reason(request: RestoreRequest) -> str | None:
+    """The reason for a takeover by hand, with the name of the requester; None for an automatic restoration."""
     if request.take_over is None:
         return None
     return f"{request.take_over} ({request.requested_by or 'no name given'})"

@@ -14,11 +14,11 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=WORKFLOW_TYPE)
 class SurveyEtcd:
-    """Asks the worker what has failed."""
+    """Reports the health of each etcd that the worker can read."""
 
     @workflow.run
     async def run(self, submitted: Any = None) -> Survey:
-        """Run it; the argument is the JSON of a `SurveyRequest`, or nothing."""
+        """Run the workflow; `submitted` is the JSON of a `SurveyRequest`, or nothing."""
         request = accept(SurveyRequest, submitted or {})
         summary = f"health of etcd in {request.user_cluster or 'the admin cluster'}"
         found = await start(SurveyActivities.survey_etcd, request, summary)

@@ -11,7 +11,6 @@ from typing import Any
 import structlog
 from structlog.typing import EventDict, Processor
 from temporalio import activity
-from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
 from replace_etcd.errors import ReplacementError
@@ -26,7 +25,7 @@ FROM_TEMPORAL = {
 
 
 def configure(log_format: str) -> None:
-    """Format every log line of the process alike, also those of libraries."""
+    """Use one format for every log line of the process, including the lines of libraries."""
     console = log_format == "console" or (log_format == "auto" and sys.stderr.isatty())
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
@@ -53,10 +52,6 @@ def configure(log_format: str) -> None:
         logger_factory=structlog.stdlib.LoggerFactory(),
         cache_logger_on_first_use=True,
     )
-
-
-class LoggedError(ApplicationError):
-    """A `ReplacementError` that has been logged, with the type that retry policies know."""
 
 
 class StepLogs(Interceptor):
@@ -86,21 +81,18 @@ class _StepLog(ActivityInboundInterceptor):
             log.warning(
                 "step failed", error=str(error), error_type=getattr(error, "type_name", type(error).__name__)
             )
-            if isinstance(error, ReplacementError):
-                # Without the stack trace, which would only enlarge the history with each retry.
-                raise LoggedError(str(error), type=error.type_name) from None
             raise
         log.info("step done", note=getattr(result, "note", ""))
         return result
 
 
 def _is_not_logged_yet(record: logging.LogRecord) -> bool:
-    """Drop Temporal's own line about an error that "step failed" has reported."""
-    return not (record.exc_info and isinstance(record.exc_info[1], LoggedError))
+    """Drop Temporal's own log line for an expected error, which "step failed" has already reported."""
+    return not (record.exc_info and isinstance(record.exc_info[1], ReplacementError))
 
 
 def _subject(input: Any) -> dict[str, str | None]:
-    """The user cluster and the replica, from the pins of an order or from the request of the preflight."""
+    """The user cluster and the replica, from the target of a step's input or from the request of the preflight."""
     target = getattr(input, "target", input)
     replica = getattr(target, "replica", None) or getattr(target, "failed_replica", None)
     return {"user_cluster": getattr(target, "user_cluster", None), "replica": replica}

@@ -316,10 +316,10 @@ async def test_a_node_is_confirmed_to_be_off_once_for_all_replacements(whole, vo
 @pytest.mark.needs("minutes")
 async def test_a_long_history_is_continued_by_a_new_one(whole, monkeypatch):
     """None reaches 10,000 events: past the limit, only the replacements that are running add some."""
-    limit, most_at_once = replace_failed_replicas.MOST_EVENTS, 100
+    limit, most_at_once = replace_failed_replicas.MAX_HISTORY_EVENTS, 100
     with pytest.raises(ValidationError):
         FailedReplicasRequest(at_once=most_at_once + 1)
-    monkeypatch.setattr(replace_failed_replicas, "MOST_EVENTS", 100)  # more than until the approval
+    monkeypatch.setattr(replace_failed_replicas, "MAX_HISTORY_EVENTS", 100)  # more than until the approval
     names = [f"cluster-{number}" for number in range(8)]
     has_failed(whole.script, *names)
     run = await whole.approved(at_once=3)
@@ -346,7 +346,7 @@ def test_as_many_as_one_run_takes_fit_into_a_payload():
     ]
     for row in rows:
         row.end(Outcome.REFUSED, "x" * 1000, at)
-    steps = [row.as_step() for row in rows[: replace_failed_replicas.MOST_STEPS]]
+    steps = [row.as_step() for row in rows[: replace_failed_replicas.MAX_STEPS_IN_RESULT]]
     result = FailedReplicasResult(outcome=Outcome.REFUSED, replicas=rows, steps=steps)
     assert len(result.model_dump_json()) < 2 * 1024 * 1024
     assert len(page("replace-failed-etcd.all", rows, reason="x" * 1000)) < 20_000

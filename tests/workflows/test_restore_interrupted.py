@@ -27,7 +27,7 @@ async def test_before_the_removal_everything_is_put_back(scripted: ScriptedWorke
     assert scripted.script.calls == [FIND, TAKE, *ROLL_BACK_ORDER]
     assert (record.outcome, record.verdict) == (Outcome.INTERRUPTED, JanitorAction.INTERRUPTED)
     assert record.restored == list(ROLL_BACK_ORDER)
-    assert record.reason.endswith("was ended from outside while draining; everything is back")
+    assert record.reason.endswith("was ended from outside while draining; everything is restored")
     assert scripted.script.inputs["restore_pod_disruption_budget"]["backup"] == BACKUP.model_dump(mode="json")
 
 
@@ -224,7 +224,7 @@ class TestSweep:
         await (await scripted.start_janitor()).result()
         await asyncio.wait_for(begun.wait(), 30)
         (again,) = (await (await scripted.start_janitor()).result()).records
-        assert again.reason == "restore-etcd.user-cluster-1 is at it already"
+        assert again.reason == "restore-etcd.user-cluster-1 is already running"
         child = scripted.client.get_workflow_handle("restore-etcd.user-cluster-1")
         assert (await child.describe()).status is WorkflowExecutionStatus.RUNNING
         scripted.script.release(TAKE)

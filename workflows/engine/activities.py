@@ -1,4 +1,4 @@
-"""How each activity runs, by what it declares of itself (`replace_etcd.step`)."""
+"""Turns the declared options of a step (`replace_etcd.step`) into Temporal's timeouts, retry policy and task queue."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -18,25 +18,25 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal.task_queues import waits_of
 
 HEARTBEAT = timedelta(seconds=10)
-"""An attempt that has not been heard of for so long is given up."""
-FIRST_PAUSE = timedelta(milliseconds=500)
-LONGEST_PAUSE = timedelta(seconds=15)
+"""Temporal retries an attempt that has sent no heartbeat for this long."""
+INITIAL_RETRY_INTERVAL = timedelta(milliseconds=500)
+MAXIMUM_RETRY_INTERVAL = timedelta(seconds=15)
 
-O = TypeVar("O", bound=BaseModel)  # noqa: E741 - an order
-R = TypeVar("R", bound=StepResult)
-Activity = Callable[[Any, O], Awaitable[R]]
+InputT = TypeVar("InputT", bound=BaseModel)
+ResultT = TypeVar("ResultT", bound=StepResult)
+Activity = Callable[[Any, InputT], Awaitable[ResultT]]
 
 
 @dataclass(frozen=True)
 class Timeouts:
-    """How long one attempt, and all attempts of a step, may take; None: without limit."""
+    """The time limits of one attempt of a step, and of all its attempts together; None means no limit."""
 
     attempt: timedelta
     total: timedelta | None = None
 
 
-def timeouts_of(activity: Activity[O, R], limits: Limits | None = None) -> Timeouts:
-    """As declared; steps that wait for what nobody controls have their limits from the request."""
+def timeouts_of(activity: Activity[InputT, ResultT], limits: Limits | None = None) -> Timeouts:
+    """Return the declared timeouts of a step, extended by the request's limit if the step waits for the cluster."""
     options = options_of(activity)
     more: timedelta = getattr(limits or Limits(), options.limit) if options.limit else timedelta()
     total = None if options.total is None else timedelta(seconds=options.total) + more
@@ -44,20 +44,20 @@ def timeouts_of(activity: Activity[O, R], limits: Limits | None = None) -> Timeo
 
 
 def start(
-    activity: Activity[O, R],
-    input: O,
+    activity: Activity[InputT, ResultT],
+    input: InputT,
     summary: str,
     *,
     timeouts: Timeouts | None = None,
     final: Sequence[str] = FINAL,
-) -> workflow.ActivityHandle[R]:
-    """Start an activity that is no step of a replacement."""
+) -> workflow.ActivityHandle[ResultT]:
+    """Start an activity that is not a step of a replacement: it has no fence, and the result does not list it."""
     config = config_of(activity, summary, timeouts or timeouts_of(activity), final)
     return workflow.start_activity_method(activity, input, **config)
 
 
 def config_of(
-    activity: Activity[O, R],
+    activity: Activity[InputT, ResultT],
     summary: str,
     timeouts: Timeouts,
     final: Sequence[str],
@@ -65,10 +65,10 @@ def config_of(
     removed: bool = False,
     cancellation: ActivityCancellationType = ActivityCancellationType.TRY_CANCEL,
 ) -> workflow.ActivityConfig:
-    """Where, when and how often it runs. `final` are the types of errors that no retry can mend.
+    """Return Temporal's options for an activity. `final` are the error types that are not retried.
 
-    A replacement whose member is `removed` goes before others: it is the one that lacks a voter
-    (https://docs.temporal.io/develop/task-queue-priority-fairness; an older server has no such order).
+    A replacement whose member is `removed` gets a higher priority, because its etcd lacks a voter
+    (https://docs.temporal.io/develop/task-queue-priority-fairness; older servers ignore priorities).
     """
     options, task_queue = options_of(activity), workflow.info().task_queue
     return workflow.ActivityConfig(
@@ -79,8 +79,8 @@ def config_of(
         schedule_to_close_timeout=timeouts.total,
         heartbeat_timeout=HEARTBEAT,
         retry_policy=RetryPolicy(
-            initial_interval=FIRST_PAUSE,
-            maximum_interval=LONGEST_PAUSE,
+            initial_interval=INITIAL_RETRY_INTERVAL,
+            maximum_interval=MAXIMUM_RETRY_INTERVAL,
             non_retryable_error_types=final,
         ),
         cancellation_type=cancellation,

@@ -1,7 +1,7 @@
-"""What happened in one replacement, noted where it happens, and delivered to the audit and to people beside the steps.
+"""Collects the audit events of one run, and delivers them and the notifications in the background.
 
-What was noted is kept here until the audit has it: a store that is out of reach makes nobody wait. Delivery is tried at
-the start, at the point of no return, when people are asked and have answered, and at the end.
+Events stay in the workflow until the audit database has them, so an unreachable database delays no step. Delivery is
+attempted at the start, at the point of no return, when a question is asked or answered, and at the end.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ from typing import Any
 
 from temporalio import workflow
 
-from workflows.engine import delivery
+from workflows.engine import delivery, versions
 from workflows.engine.parent import Parent
 
 with workflow.unsafe.imports_passed_through():
@@ -26,83 +26,87 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome, ReplacementResult, Step
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
 
-TOLD_ELSEWHERE = {"steps", "plan", "replicas"}  # by events of their own
+SEPARATE_EVENTS = {
+    "steps",
+    "plan",
+    "replicas",
+}  # fields of a result that the audit gets as events of their own
 
 
 class AuditTrail:
-    """Everything that is told of one replacement, to the audit and to people."""
+    """The audit events and the notifications of one run."""
 
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._events: list[AuditEvent] = []
-        self._delivered = self._wanted = 0
+        self._delivered = self._due = 0
         self._answered_before_start: list[tuple[EventKind, dict[str, Any]]] = []
-        self._about: dict[str, str | None] = {}
+        self._subject: dict[str, str | None] = {}
         self._requested_by: str | None = None
         self._dry_run = False
         self._delivery: asyncio.Task[None] | None = None
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
-        self._told_before = 0
+        self._earlier_events = 0
         self.parent: Parent | None = None
-        """Who tells people how this replacement ended, if it was started together with others."""
+        """The parent workflow, if there is one; the parent sends the notification of the outcome."""
 
     @property
-    def told(self) -> int:
-        """How many events there are, with those of the runs that this one continues."""
-        return self._told_before + len(self._events)
+    def event_count(self) -> int:
+        """The number of events, including the events of the runs that this run continues."""
+        return self._earlier_events + len(self._events)
 
     def begin(self, request: ReplacementRequest) -> None:
-        """Somebody asked for a replacement; a plan changes nothing, and is told once, at its end."""
+        """Note the start of one replacement. The events of a dry run are delivered only at its end."""
         self.begin_about(request, request.user_cluster, request.failed_replica)
 
     def begin_about(
         self, request: ReplacementRequest | FailedReplicasRequest, where: str, what: str | None, told: int = 0
     ) -> None:
-        """Begin with a request for one replica or many; `told` events are those of the runs that this one continues."""
-        self._about = {"user_cluster": where, "replica": what, "incident": request.incident}
+        """Note the start of a run for one replica or many. `told` counts the events from before a continue-as-new."""
+        self._subject = {"user_cluster": where, "replica": what, "incident": request.incident}
         self._requested_by, self._dry_run = request.requested_by, request.dry_run
-        self._told_before = told
+        self._earlier_events = told
         if not told:
             self._note_start(request)
-        for kind, said in self._answered_before_start:
-            self.note(kind, **said)
+        for kind, data in self._answered_before_start:
+            self.note(kind, **data)
         self.deliver()
 
     def _note_start(self, request: ReplacementRequest | FailedReplicasRequest) -> None:
-        asked, info = request.model_dump(mode="json", exclude_unset=True), workflow.info()
+        submitted, info = request.model_dump(mode="json", exclude_unset=True), workflow.info()
         versions = {"replace-etcd": __version__, "namespace": info.namespace, "task_queue": info.task_queue}
         self.note(
-            EventKind.STARTED, request=asked, versions=versions, first_run_id=info.first_execution_run_id
+            EventKind.STARTED, request=submitted, versions=versions, first_run_id=info.first_execution_run_id
         )
 
     def bind(self, replica: str) -> None:
-        """From here on it is known which replica it is."""
-        self._about["replica"] = replica
+        """Name this replica in all later events."""
+        self._subject["replica"] = replica
 
     def step(self, step: Step, phase: Phase, result: StepResult | None) -> None:
-        """A step went through, or failed; what it has seen is the evidence."""
+        """Note a step that has succeeded or failed, with the step's result as evidence."""
         evidence = (
             result.model_dump(mode="json", exclude={*StepResult.model_fields, "plan"}) if result else {}
         )
-        said = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
-        self.note(EventKind.STEP, **said)
+        data = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
+        self.note(EventKind.STEP, **data)
         if isinstance(result, PreflightResult):
             self.note(EventKind.PLANNED, plan=result.plan.model_dump(mode="json"))
 
     def note_answer(self, kind: EventKind, answer: Input) -> None:
-        """Keep an answer that was accepted; one that came before the start was noted is noted right after it."""
-        said = answer.model_dump(mode="json")
-        said = ({"by": said.pop("approver")} if "approver" in said else {}) | said
-        if not self._about:
-            workflow.deprecate_patch("told-after-the-start")
-            self._answered_before_start.append((kind, said))
+        """Note an accepted answer. An answer that arrives before the start event is noted right after that event."""
+        data = answer.model_dump(mode="json")
+        data = ({"by": data.pop("approver")} if "approver" in data else {}) | data
+        if not self._subject:
+            versions.mark_early_answer_deferred()
+            self._answered_before_start.append((kind, data))
             return
-        self.note(kind, **said)
+        self.note(kind, **data)
         self.deliver()
 
-    def asks(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
-        """People are asked, and those who are not looking are told."""
+    def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
+        """Note that the run waits for an answer, and send a notification."""
         self.note(
             EventKind.ASKED,
             waiting_for=asks.value,
@@ -114,63 +118,63 @@ class AuditTrail:
         notice = self._notice(asks, reason, choices=choices, deadline=deadline)
         self._sending = asyncio.create_task(self._try_to_send(notice))
 
-    def ends(self, result: ReplacementResult) -> None:
-        """The outcome is set; the notice goes out with the last delivery."""
-        left = result.model_dump(mode="json", exclude=TOLD_ELSEWHERE)
-        self.note(EventKind.FINISHED, outcome=result.outcome, reason=result.reason, result=left)
+    def note_result(self, result: ReplacementResult) -> None:
+        """Note the outcome. Its notification is sent with the last delivery."""
+        details = result.model_dump(mode="json", exclude=SEPARATE_EVENTS)
+        self.note(EventKind.FINISHED, outcome=result.outcome, reason=result.reason, result=details)
         self._last_notice = None if self._dry_run else self._notice(result.outcome, result.reason)
 
     def note(self, kind: EventKind, *, outcome: Outcome | None = None, **data: Any) -> None:
-        """Keep an event; its number in the run is its key, so that a repeat is known as one."""
+        """Note an event. Its key is its number in the run, so that the database ignores a repeated delivery."""
         info = workflow.info()
         self._events.append(
             AuditEvent(
-                run_id=info.first_execution_run_id if self._told_before else info.run_id,
+                run_id=info.first_execution_run_id if self._earlier_events else info.run_id,
                 workflow_id=info.workflow_id,
-                key=f"{self.told + 1:04}",
+                key=f"{self.event_count + 1:04}",
                 kind=kind,
                 at=workflow.now(),
                 outcome=outcome,
                 data=data,
-                **self._about,
+                **self._subject,
             )
         )
 
     def deliver(self) -> None:
-        """Try to deliver what was noted, beside the steps; what does not get through is tried again with the rest."""
+        """Start delivering the noted events in the background. Events that fail are part of the next delivery."""
         if self._dry_run:
             return
-        self._wanted = len(self._events)
+        self._due = len(self._events)
         if self._delivery is None or self._delivery.done():
             self._delivery = asyncio.create_task(self._try_to_deliver())
 
     async def conclude(self) -> None:
-        """Deliver the rest; what cannot be delivered in a few seconds is left to a run of its own."""
+        """Deliver the remaining events. If that takes more than a few seconds, a `DeliverAudit` workflow takes over."""
         if self._delivery is not None:
             await self._delivery
         notices = [self._last_notice] if self._last_notice else []
         if self.parent and (last := self._last_notice) and last.event is not Outcome.LEFT_INCOMPLETE:
-            notices = [] if await self.parent.tell(last.event, last.reason) else notices
+            notices = [] if await self.parent.notify(last.event, last.reason) else notices
         await delivery.hand_over(self._undelivered(), notices)
 
     async def _try_to_deliver(self) -> None:
-        while self._delivered < self._wanted:
-            batch = delivery.batches(self._events[self._delivered : self._wanted])[0]
-            if not await delivery.deliver(Undelivered(events=batch), delivery.BESIDE_THE_STEPS):
+        while self._delivered < self._due:
+            batch = delivery.batches(self._events[self._delivered : self._due])[0]
+            if not await delivery.deliver(Undelivered(events=batch), delivery.IN_BACKGROUND):
                 break
             self._delivered += len(batch)
-        self._show_the_end()
+        self._publish_end()
 
     async def _try_to_send(self, notice: Notice) -> None:
-        await delivery.deliver(Undelivered(notices=[notice]), delivery.BESIDE_THE_STEPS)
-        self._show_the_end()
+        await delivery.deliver(Undelivered(notices=[notice]), delivery.IN_BACKGROUND)
+        self._publish_end()
 
-    def _show_the_end(self) -> None:
-        workflow.deprecate_patch("every-end-leaves-a-command")
+    def _publish_end(self) -> None:
+        versions.mark_command_after_background_task()
         self._changed()
 
     def _undelivered(self) -> Sequence[AuditEvent]:
-        """A run that was reset has told its beginning under the id of the run before: it tells everything again."""
+        """After a workflow reset all events are delivered again, since the early ones had the previous run's ID."""
         info = workflow.info()
         return self._events if info.run_id != info.first_execution_run_id else self._events[self._delivered :]
 
@@ -184,13 +188,13 @@ class AuditTrail:
             run_id=info.run_id,
             requested_by=self._requested_by,
             reason=reason,
-            **self._about,
+            **self._subject,
             **fields,
         )
 
 
 def of_interrupted(restored: Restored) -> tuple[list[AuditEvent], list[Notice]]:
-    """What is told of a run that could not tell its end itself: by the run that has put back what it left."""
+    """Return the events and the notification that the janitor delivers on behalf of an interrupted run."""
     info, now = workflow.info(), workflow.now()
 
     def event(number: int, kind: EventKind, outcome: Outcome | None = None, **data: Any) -> AuditEvent:

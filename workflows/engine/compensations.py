@@ -1,8 +1,8 @@
-"""What undoes the steps of a replacement, in the order that is safe.
+"""The compensations: the steps that revert a replacement's changes, in the order that is safe.
 
-That is not the reverse order of the steps: the PodDisruptionBudget is always safe to put back, so it comes first, and
-the node is uncordoned last (docs/contract.md, Stop and resume, 2). Each compensation looks first, and undoes only
-what is there.
+That order is not the reverse order of the steps. Restoring the PodDisruptionBudget is always safe, so it comes first,
+and the node is uncordoned last (docs/contract.md, Stop and resume, 2). Each compensation reads the current state first,
+and reverts only a change that it finds.
 """
 
 from datetime import timedelta
@@ -25,55 +25,56 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Backup
     from replace_etcd.step import options_of
 
-IN_ORDER: dict[str, tuple[Activity[Any, Any], str]] = {
-    activity.__name__: (activity, summary)
-    for activity, summary in (
-        (Budget.restore_pod_disruption_budget, "{0.pdb} back"),
-        (Template.restore_flag_and_strategy, "{0.flag.original} and update strategy back"),
-        (Restart.replace_pod_with_wrong_flag, "{0.replica} back with its old flag"),
-        (Utility.delete_utility_pod, "delete the utility Pod on {0.node}"),
-        (Node.uncordon_node, "uncordon {0.node}"),
-        (Record.delete_replacement_record, "delete the record of {0.user_cluster}"),
+IN_ORDER: dict[str, Activity[Any, Any]] = {
+    activity.__name__: activity
+    for activity in (
+        Budget.restore_pod_disruption_budget,
+        Template.restore_flag_and_strategy,
+        Restart.replace_pod_with_wrong_flag,
+        Utility.delete_utility_pod,
+        Node.uncordon_node,
+        Record.delete_replacement_record,
     )
 }
-BEFORE_ANYBODY_IS_ASKED = timedelta(seconds=300)
-"""A hold lasts as long as people take: what keeps it from asking them is not waited for without end."""
+UTILITY_POD_DELETION_TIMEOUT = timedelta(seconds=300)
+"""Before a hold, a utility Pod that does not terminate must not keep the run from asking people."""
 
 
 class Compensations:
-    """The compensations of one run, due from the step that they undo."""
+    """The compensations of one run. Each becomes due when the step that it reverts is scheduled."""
 
     def __init__(self, steps: Steps) -> None:
         self._steps = steps
         self.backup = Backup()
-        """The PodDisruptionBudget as it was; where it is empty, the backup in the record counts."""
+        """The original PodDisruptionBudget. If this backup is empty, the steps use the backup in the record."""
 
     def keep(self, backup: Backup) -> None:
-        """From here on the PodDisruptionBudget has to come back."""
+        """Keep the backup of the PodDisruptionBudget, and make its restoration due."""
         self.backup = backup
         self._steps.to_undo.add(Budget.restore_pod_disruption_budget.__name__)
 
     def expect_everything(self, backup: Backup) -> None:
-        """Whatever can be undone may be due: this run goes on with what another one has begun, or was reset."""
+        """Make every compensation due, because this run continues an earlier run and cannot know its changes."""
         self.backup = backup
         self._steps.to_undo.update(IN_ORDER)
-        self._steps.knows_all_that_was_begun = True
+        self._steps.covers_earlier_runs = True
 
     async def roll_back(self) -> None:
-        """Undo everything that was begun."""
+        """Run all compensations that are due."""
         self._steps.enter(Phase.ROLLING_BACK)
         await self._undo(*IN_ORDER)
 
     async def rest_safely(self, *, removed: bool) -> str:
-        """After the removal: budget back, utility Pod gone, node uncordoned; `existing` and `OnDelete` stay.
+        """Leave the cluster in a safe state after the removal, when a rollback is no longer possible.
 
-        Where the member may still be listed the node stays cordoned: a member that starts with an empty directory and
-        `existing` could rejoin under its old id, with its votes forgotten. The node stays cordoned, too, where the
-        utility Pod does not go, as on a dead node. Returns what else there is to say, or "".
+        This restores the PodDisruptionBudget, deletes the utility Pod and uncordons the node; `existing` and `OnDelete`
+        stay. The node stays cordoned if the member may still be listed: with an empty directory and `existing`, the
+        member could rejoin under its old ID and forget its votes. The node also stays cordoned if the utility Pod does
+        not terminate, as on a dead node; the result then says so, and is otherwise empty.
         """
         await self._undo("restore_pod_disruption_budget")
         try:
-            await self._undo("delete_utility_pod", within=BEFORE_ANYBODY_IS_ASKED)
+            await self._undo("delete_utility_pod", within=UTILITY_POD_DELETION_TIMEOUT)
         except StepFailed as error:
             if error.lost_lock:
                 raise
@@ -86,8 +87,7 @@ class Compensations:
         for name in names:
             if name not in self._steps.to_undo:
                 continue
-            activity, summary = IN_ORDER[name]
+            activity = IN_ORDER[name]
             takes_backup = "backup" in options_of(activity).input.model_fields
             fields: dict[str, Any] = {"backup": self.backup} if takes_backup else {}
-            said = summary.format(self._steps.target)
-            await self._steps.run_compensation(activity, said, within=within, **fields)
+            await self._steps.run_compensation(activity, within=within, **fields)

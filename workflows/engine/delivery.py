@@ -1,4 +1,4 @@
-"""Handing events to the audit and notices to people, without ever being in the way of a replacement."""
+"""Delivers audit events and notifications so that a failed delivery never blocks or fails a replacement."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,36 +19,36 @@ with workflow.unsafe.imports_passed_through():
 
 WORKFLOW_TYPE = "DeliverAudit"
 ID_PREFIX = "deliver-audit."
-BESIDE_THE_STEPS = None  # as declared at the activities
+IN_BACKGROUND = None  # the timeouts that the activities declare
 AT_THE_END = Timeouts(timedelta(seconds=5), timedelta(seconds=8))
-BY_A_RUN_OF_ITS_OWN = Timeouts(timedelta(seconds=30), timedelta(days=30))
-# A payload may have 2 MB; a run that was held often says more than that.
-LARGEST_BATCH = 400_000
+IN_SEPARATE_WORKFLOW = Timeouts(timedelta(seconds=30), timedelta(days=30))
+# A payload is limited to 2 MB, and the events of a run with many holds can exceed that.
+MAX_BATCH_BYTES = 400_000
 
 
 async def hand_over(events: Sequence[AuditEvent], notices: Sequence[Notice]) -> None:
-    """Deliver, but not for long: what does not get through is left to a run of its own, so that this one may end."""
+    """Try to deliver for a few seconds, and start `DeliverAudit` for each part that fails, so that this run can end."""
     parts = [Undelivered(events=batch) for batch in batches(events)]
     parts += [Undelivered(notices=[notice]) for notice in notices]
     delivered = await asyncio.gather(*(deliver(part, AT_THE_END) for part in parts))
     for number, part in enumerate(parts):
         if not delivered[number]:
-            await _leave_to_another_run(part, number)
+            await _start_delivery_workflow(part, number)
 
 
 async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
-    """Whether it got through."""
+    """Deliver events and notifications; returns whether all were delivered."""
     try:
         if part.events:
             input = AuditInput(events=part.events)
             summary = f"{len(part.events)} events"
             await start(AuditActivities.append_audit_events, input, summary, timeouts=timeouts, final=LATE)
         for notice in part.notices:
-            order_to_tell = NoticeInput(notice=notice)
+            notice_input = NoticeInput(notice=notice)
             summary = notice.event.value
             await start(
                 NotificationActivities.send_notification,
-                order_to_tell,
+                notice_input,
                 summary,
                 timeouts=timeouts,
                 final=LATE,
@@ -59,27 +59,27 @@ async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
 
 
 def batches(events: Sequence[AuditEvent]) -> list[list[AuditEvent]]:
-    """As many as one payload may carry, in their order."""
+    """Split events into batches that each fit into one payload, keeping their order."""
     found: list[list[AuditEvent]] = []
     room = 0
     for event in events:
         size = len(event.model_dump_json())
         if not found or size > room:
             found.append([])
-            room = LARGEST_BATCH
+            room = MAX_BATCH_BYTES
         found[-1].append(event)
         room -= size
     return found
 
 
-async def _leave_to_another_run(part: Undelivered, number: int) -> None:
+async def _start_delivery_workflow(part: Undelivered, number: int) -> None:
     try:
         await workflow.start_child_workflow(
             WORKFLOW_TYPE,
             part,
             id=f"{ID_PREFIX}{workflow.info().run_id}.{number}",
             parent_close_policy=workflow.ParentClosePolicy.ABANDON,
-            static_summary=f"what {workflow.info().workflow_id} could not deliver",
+            static_summary=f"deliver the remaining events of {workflow.info().workflow_id}",
         )
     except WorkflowAlreadyStartedError:
         workflow.logger.warning("another run already delivers the remaining events")

@@ -1,14 +1,14 @@
-"""How a step ends a replacement's way forward: a stop, or a failure that no retry mends."""
+"""The two exceptions that interrupt the runbook: a requested stop, and a step that has failed after all retries."""
 
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
 
 class Stopped(Exception):
-    """Somebody asked for a stop while there was a way back."""
+    """Somebody has stopped the replacement while it could still be rolled back."""
 
 
 class StepFailed(Exception):
-    """A step failed for good."""
+    """A step has failed and is not retried. `kind` is the error's type, from `replace_etcd.errors`."""
 
     def __init__(self, name: str, kind: str, why: str) -> None:
         super().__init__(f"{name}: {why}")
@@ -18,30 +18,30 @@ class StepFailed(Exception):
 
     @property
     def forgets_the_removal(self) -> bool:
-        """Whether this run was reset to before a removal that has happened."""
+        """Whether the workflow was reset to a point before a removal that has already happened."""
         return self.kind == "RemovalForgotten"
 
     @property
     def lacks_the_volume(self) -> bool:
-        """Whether the utility Pod is gone, or another pod has taken the volume that it was to empty."""
+        """Whether the utility Pod is gone, or another pod has mounted the failed member's volume."""
         return self.kind in ("UtilityPodGone", "VolumeTaken")
 
     @property
     def lacks_earlier_changes(self) -> bool:
-        """Whether this run was reset, and may not know of everything that is to be put back."""
+        """Whether the workflow was reset, so that this run may not know all changes that have to be rolled back."""
         return self.kind == "MoreToPutBack"
 
     @property
     def lost_lock(self) -> bool:
-        """Whether another order has the record, so that this run must not even compensate."""
+        """Whether another run or a later step holds the record, so that this run must not even compensate."""
         return self.kind in ("LockLost", "RemovalForgotten")
 
 
 def reason_of(error: BaseException) -> str:
     """Return why a step failed.
 
-    Temporal's words for a time-out tell nobody what to do. What the step waited for does, and why an earlier attempt
-    had failed.
+    Temporal's message for a timeout does not say what to do. So a timeout is described by the step's last progress
+    report, and by the error of the previous attempt.
     """
     if not isinstance(error, TimeoutError):
         message: str = getattr(error, "message", None) or ""

@@ -1,6 +1,7 @@
-"""The input of a workflow, decoded here and not by the SDK.
+"""Validates the input of a workflow.
 
-Wrong input then fails the workflow at once, with the field and the way out, instead of failing its first task for ever.
+If Temporal's SDK decoded invalid input, the first workflow task would fail and be retried forever. Validating the input
+here fails the workflow at once, with a message that names the field.
 """
 
 from typing import Any, TypeVar
@@ -16,7 +17,7 @@ M = TypeVar("M", bound=BaseModel)
 
 
 def accept(kind: type[M], submitted: Any) -> M:
-    """The input, or `InvalidInput` that names each field, what is wrong with it, and the way out."""
+    """Return the validated input, or raise `InvalidInput` with each invalid field and how to correct it."""
     try:
         return kind.model_validate(submitted)
     except ValidationError as error:

@@ -1,4 +1,4 @@
-"""What people are asked, and what they have said: the updates of a replacement."""
+"""The questions that a replacement asks people, and their answers, which arrive as workflow updates."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ APPROVAL, HELD, NODE_DOWN = "approval", "resolve", "node"
 
 @dataclass(frozen=True)
 class Question:
-    """What a replacement waits for people to say, and until when."""
+    """A question that a run waits for people to answer, with its choices and its deadline."""
 
     waiting_for: str
     choices: list[str]
@@ -45,37 +45,37 @@ class Questions:
 
     @property
     def stopped_by(self) -> str:
-        """Who has said `abort`, and why; empty for a cancel of the workflow, which names nobody."""
+        """Who has sent `abort`, and why; empty after a cancellation of the workflow, which names nobody."""
         return f" by {self.aborted.by}: {self.aborted.reason or '-'}" if self.aborted else ""
 
     def approve(self, approval: Approval) -> None:
-        """Take the approval."""
+        """Accept an approval, and add it to the audit."""
         self.approved = approval
         self._audit.note_answer(EventKind.APPROVED, approval)
 
     def decline(self, approval: Approval) -> None:
-        """Take the refusal."""
+        """Accept that the plan is declined, and add that answer to the audit."""
         self.declined = approval
         self._audit.note_answer(EventKind.DECLINED, approval)
 
     def resolve(self, resolution: Resolution) -> None:
-        """Take the answer to a hold."""
+        """Accept the answer to a hold, and add it to the audit."""
         self._resolved = resolution
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
     def confirm_node_down(self, reason: SignedReason) -> None:
-        """Take the confirmation that the machine is off."""
+        """Accept the confirmation that the machine is off, and add it to the audit."""
         self._node_down = reason
         self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)
 
     def abort(self, reason: SignedReason) -> None:
-        """Take a stop, which is accepted at any time."""
+        """Accept a request to stop, which needs no open question, and add it to the audit."""
         self.aborted = reason
         self._audit.note_answer(EventKind.ABORTED, reason)
         self._steps.request_stop()
 
     def must_wait_for(self, choice: str) -> None:
-        """Refuse an answer to a question that is not open, or is answered."""
+        """Reject an answer unless its question is open and still unanswered."""
         answers: dict[str, object] = {
             "approve": self.approved or self.declined,
             "decline": self.approved or self.declined,
@@ -83,19 +83,19 @@ class Questions:
         }
         choices = self.open.choices if self.open else []
         if choice not in choices or answers.get(choice, self._resolved):
-            there = f"; it accepts: {', '.join(choices)}" if choices else ""
+            accepted = f"; it accepts: {', '.join(choices)}" if choices else ""
             raise ApplicationError(
-                f"this replacement does not wait for {choice}: it is {self._steps.phase.value}{there}"
+                f"this replacement does not wait for {choice}: it is {self._steps.phase.value}{accepted}"
             )
 
     async def wait_for_approval(self, limit: timedelta) -> bool:
-        """Wait for `approve` or `decline`, or a stop; False where nobody said anything in time."""
+        """Wait for `approve` or `decline`, or a stop; False if nobody answered in time."""
         return await self._ask(
             APPROVAL, ["approve", "decline"], limit, lambda: bool(self.approved or self.declined)
         )
 
     async def hold(self, limit: timedelta, why: str) -> tuple[Resolution | None, bool]:
-        """Wait for `resolve`, or a stop; returns the answer, and whether anything was said in time."""
+        """Wait for `resolve`, or a stop; returns the answer, and whether the wait ended before its limit."""
         in_time = await self._ask(
             HELD,
             ["resolve retry", "resolve abandon"],
@@ -103,8 +103,8 @@ class Questions:
             lambda: self._resolved is not None,
             why,
         )
-        said, self._resolved = self._resolved, None
-        return said, in_time
+        resolution, self._resolved = self._resolved, None
+        return resolution, in_time
 
     async def hold_for_node(
         self, limit: timedelta, why: str, *, may_move: bool
@@ -120,9 +120,9 @@ class Questions:
             lambda: self._resolved is not None or self._node_down is not None,
             why,
         )
-        said, down = self._resolved, self._node_down
+        resolution, down = self._resolved, self._node_down
         self._resolved = self._node_down = None
-        return said, down
+        return resolution, down
 
     async def _ask(
         self,
@@ -132,16 +132,16 @@ class Questions:
         answered: Callable[[], bool],
         why: str = "",
     ) -> bool:
-        """Wait until people have said something; False where nobody did in time.
+        """Wait until somebody has answered; False if nobody did in time.
 
-        A stop ends the wait, too, but not one that was requested before it.
+        A request to stop also ends the wait, unless that request is older than the question.
         """
         before = self._steps.stops
         now = workflow.now()
         self.open = Question(waiting_for, choices, now, now + limit, why)
         self._changed()
-        asks = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
-        self._audit.asks(asks, why, choices, self.open.deadline)
+        wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
+        self._audit.note_question(wait_reason, why, choices, self.open.deadline)
         try:
             await workflow.wait_condition(
                 lambda: answered() or self._steps.stops > before,

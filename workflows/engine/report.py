@@ -1,4 +1,4 @@
-"""How a replacement stands and how it ended: its page, its search attributes, the query and the result."""
+"""Publishes a replacement's progress and outcome: the page in the Web UI, search attributes, query and result."""
 
 import asyncio
 from typing import NoReturn
@@ -39,7 +39,7 @@ ERROR_TYPES = {
 
 
 class Report:
-    """What everybody can see of one replacement."""
+    """The externally visible state of one replacement."""
 
     def __init__(self, steps: Steps, questions: Questions, audit: AuditTrail) -> None:
         self._steps = steps
@@ -54,7 +54,7 @@ class Report:
         self._reason = ""
 
     def begin(self, request: ReplacementRequest) -> None:
-        """From here on the replacement is found by its search attributes."""
+        """Set the search attributes by which the replacement is found, and start its audit trail."""
         self.request = request
         workflow.upsert_search_attributes(
             [
@@ -62,20 +62,20 @@ class Report:
                 FAILED_REPLICA.value_set(request.failed_replica or ""),
                 INCIDENT.value_set(keyword(request.incident)),
                 REQUESTED_BY.value_set(keyword(request.requested_by)),
-                OUTCOME.value_unset(),  # the Web UI's start form copies those of the run before
+                OUTCOME.value_unset(),  # the Web UI's start form copies the attributes of the previous run
             ]
         )
         self._audit.begin(request)
 
     def show(self, tells_phase: bool = True) -> None:
-        """Bring the phase, where it is told, and the page in the Web UI up to date."""
+        """Update the page in the Web UI, and with `tells_phase` the search attribute of the phase."""
         if tells_phase:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         page = details(workflow.info().workflow_id, self.request, self.plan, self.progress())
         show_page(page)
 
     def progress(self) -> Progress:
-        """Where the replacement stands."""
+        """Return the answer to the query `progress`."""
         steps, question = self._steps, self._questions.open
         return Progress(
             phase=steps.phase,
@@ -95,12 +95,12 @@ class Report:
         )
 
     async def end_as_cancelled(self, what: str) -> NoReturn:
-        """End as cancelled; the server calls a run so only where a cancel of its own was asked for."""
+        """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
         self.finish(Outcome.CANCELLED, f"stopped before the removal{self._questions.stopped_by}; {what}")
         if workflow.cancellation_reason() is None:
             info = workflow.info()
-            question = RunReference(workflow_id=info.workflow_id, run_id=info.run_id)
-            await start(RunActivities.request_cancellation, question, "end as cancelled", final=LATE)
+            this_run = RunReference(workflow_id=info.workflow_id, run_id=info.run_id)
+            await start(RunActivities.request_cancellation, this_run, "end as cancelled", final=LATE)
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
         raise asyncio.CancelledError
 
@@ -110,7 +110,7 @@ class Report:
         raise ApplicationError(reason, result, type=ERROR_TYPES[outcome], non_retryable=True)
 
     def finish(self, outcome: Outcome, reason: str = "") -> ReplacementResult:
-        """The one place where an outcome is set: result, search attributes and page agree."""
+        """Set the outcome. Only this method does, so that the result, the search attributes and the page agree."""
         self.outcome, self._reason = outcome, reason
         steps, approved = self._steps, self._questions.approved
         if outcome is Outcome.REPLACED:
@@ -135,5 +135,5 @@ class Report:
             resumed_from=self.plan.resume.step if self.plan and self.plan.resume else None,
             plan=self.plan,
         )
-        self._audit.ends(result)
+        self._audit.note_result(result)
         return result

@@ -1,4 +1,4 @@
-"""Runs the steps of a replacement, one after the other, each as an order under the fence of its run."""
+"""Runs the steps of a replacement as activities, one at a time, and remembers the result of each."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -11,9 +11,10 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, CancelledError
 from temporalio.workflow import ActivityCancellationType
 
-from workflows.engine.activities import Activity, O, R, Timeouts, config_of, timeouts_of
+from workflows.engine import versions
+from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped, reason_of
-from workflows.engine.removal import Removal
+from workflows.engine.removal import MemberRemoval, Removal
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
@@ -28,33 +29,33 @@ with workflow.unsafe.imports_passed_through():
 
 
 class Steps:
-    """The steps of one run: how far they are, and what came of each."""
+    """The steps of one run: the current phase, the running step, and the steps that have ended."""
 
     def __init__(
         self,
         changed: Callable[[bool], None],
         noted: Callable[[Step, Phase, StepResult | None], None] = lambda *_: None,
     ) -> None:
-        """`changed` is called whenever something is to be shown, with whether the phase is, too."""
+        """`changed` publishes the progress, with whether to upsert the phase; `noted` receives each ended step."""
         self.done: list[Step] = []
         self.restored: list[str] = []
         self.phase = self.furthest = Phase.PREFLIGHT
         self.current: str | None = None
         self.current_since: datetime | None = None
         self.stops = 0
-        self.removal = Removal.NOT_SENT
+        self.member_removal = MemberRemoval()
         self.to_undo: set[str] = set()
-        """Names of the compensations that are due."""
-        self.knows_all_that_was_begun = False
-        """Whether `to_undo` covers what earlier runs have begun, too."""
-        self.target: ReplacementTarget  # bound before the first order
+        """The names of the compensations that a rollback has to run."""
+        self.covers_earlier_runs = False
+        """Whether `to_undo` also covers the changes of earlier runs."""
+        self.target: ReplacementTarget  # bound before the first step that changes anything
         self._changed = changed
         self._noted = noted
-        self._shown: Phase | None = None
+        self._published_phase: Phase | None = None
         self._left: dict[str, list[str]] = {}
         self._generation = 0
         self._unsettled: list[int] = []
-        """The orders that have not ended with a result."""
+        """The generations of the steps that have not returned a result."""
         self._running: workflow.ActivityHandle[Any] | None = None
         self._running_is_interruptible = False
         self._limits = Limits()
@@ -62,23 +63,25 @@ class Steps:
 
     @property
     def stop_requested(self) -> bool:
-        """Whether somebody asked for a stop: by the server's cancel, or by the update `abort`."""
+        """Whether somebody has cancelled the workflow, or has sent the update `abort`."""
         return self.stops > 0
 
     @property
     def can_roll_back(self) -> bool:
-        """Whether everything can still be put back."""
-        return self.removal.can_roll_back
+        """Whether every change of the run can still be reverted."""
+        return self.member_removal.can_roll_back
 
     @property
     def left(self) -> list[str]:
-        """What was left on purpose; of what is given back, as reported last, since a hold may have left more."""
-        return list(dict.fromkeys(words for said in self._left.values() for words in said))
+        """The descriptions of everything that steps have deliberately left in place."""
+        return list(dict.fromkeys(item for items in self._left.values() for item in items))
 
     @property
-    def how_much_is_back(self) -> str:
-        """What is said after a roll-back."""
-        return f"everything is back, but: {'; '.join(self.left)}" if self.left else "everything is back"
+    def rollback_summary(self) -> str:
+        """The end of the reason of a run that has rolled back."""
+        return (
+            f"everything is restored, but: {'; '.join(self.left)}" if self.left else "everything is restored"
+        )
 
     def bind(
         self,
@@ -88,9 +91,9 @@ class Steps:
         previous_run_ids: Sequence[str] = (),
         furthest: Phase = Phase.PREFLIGHT,
     ) -> None:
-        """From here on every order carries these pins, and names the runs whose record this one has taken over.
+        """Give every later step this target.
 
-        `furthest` is how far those have come.
+        `previous_run_ids` are the runs whose record this run takes over, and `furthest` is the phase that they reached.
         """
         self.furthest = further(self.furthest, furthest)
         self.target = target
@@ -98,123 +101,119 @@ class Steps:
         self._previous_run_ids = list(previous_run_ids)
 
     def enter(self, phase: Phase) -> None:
-        """Begin a phase: every order given from now on names it.
+        """Begin a phase.
 
-        Once the member is removed, making its volume free again is part of the cleaning.
+        A run that evicts the pod again after the removal reports `cleaning`: the earlier phases promise a rollback.
         """
-        before = phase in BEFORE_THE_REMOVAL
-        self.phase = Phase.CLEANING if before and not self.can_roll_back else phase
+        repeats_early_phase = phase in BEFORE_THE_REMOVAL and not self.can_roll_back
+        self.phase = Phase.CLEANING if repeats_early_phase else phase
         self.furthest = further(self.furthest, self.phase)
-        self._show(ended=False)
+        self._publish(step_ended=False)
 
     def request_stop(self) -> None:
-        """Stop as soon as the step under way ends, if there is still a way back."""
+        """Stop after the running step, or interrupt that step if it waits; only while a rollback is possible."""
         self.stops += 1
         if self._running is not None and self._running_is_interruptible and self.can_roll_back:
             self._running.cancel()
 
-    async def run_read_only(self, activity: Activity[O, R], question: O, summary: str) -> R:
-        """Run a step that needs neither pins nor fence."""
+    async def run_read_only(
+        self, activity: Activity[InputT, ResultT], question: InputT, summary: str
+    ) -> ResultT:
+        """Run a step that needs neither a target nor a fence."""
         return await self._run_forward(activity, question, summary)
 
-    async def run(self, activity: Activity[O, R], summary: str, /, **fields: Any) -> R:
-        """Run a step; `Stopped` after it where a stop was asked for, `StepFailed` where it failed for good."""
+    async def run(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
+        """Run a step, with `fields` in its input; `summary` replaces the summary that the step declares.
+
+        Raises `Stopped` if a stop was requested, and `StepFailed` if no retry can help.
+        """
         self.to_undo.update(options_of(activity).undo)
         return await self._run_forward(activity, self._input(activity, fields), summary)
 
-    async def run_point_of_no_return(self, activity: Activity[O, R], summary: str) -> R:
-        """Run the removal: no stop interrupts it, and no compensation undoes it.
+    async def run_point_of_no_return(self, activity: Activity[InputT, ResultT], summary: str = "") -> ResultT:
+        """Run the removal of the member: no stop interrupts this step, and no compensation undoes it.
 
-        One that failed counts as sent, unless it is certain that no command was.
+        If the step fails, the removal counts as sent until the survivors show that it was not.
         """
-        if self.stop_requested and (self.can_roll_back or not workflow.patched("no-way-back-is-finished")):
+        if self.stop_requested and (self.can_roll_back or not versions.second_removal_ignores_a_stop()):
             raise Stopped
-        self.removal = Removal.SENT
+        self.member_removal.note_sent()
+        is_second = self.target.follows_earlier_removal
         # The activity writes `removing` itself, right before the command; a retry must not write a later phase.
-        input = self._input(activity, {}, Phase.SNAPSHOTTING if self.target.follows_earlier_removal else None)
+        input = self._input(activity, {}, Phase.SNAPSHOTTING if is_second else None)
         self.enter(Phase.REMOVING)
         try:
             result = await self._run(activity, input, summary, timeouts_of(activity), FINAL)
         except StepFailed as error:
             if error.kind == "RemovalDidNotStart":
-                self.removal = (
-                    Removal.LISTED_AGAIN if self.target.follows_earlier_removal else Removal.NOT_SENT
-                )
+                self.member_removal.note_not_sent(follows_earlier_removal=is_second)
             else:
                 await self.confirm_removal()
             raise
-        self.removal = Removal.REMOVED
+        self.member_removal.note_sent(is_applied=True)
         return result
 
     async def confirm_removal(self) -> Removal:
-        """Ask the survivors what became of the removal, as the run that sent it.
-
-        The record may be another run's by now, or gone.
-        """
-        settled = await self.run_compensation(
-            Members.settle_removal, "was a removal sent?", phase=Phase.REMOVING
-        )
-        # A worker of an earlier release, which does not know `follows_earlier_removal`, says only that it was not sent.
-        if settled.only_an_earlier_one or (self.target.follows_earlier_removal and not settled.may_be_sent):
-            self.removal = Removal.LISTED_AGAIN
-        elif not settled.may_be_sent:
-            self.removal = Removal.NOT_SENT
-        else:
-            self.removal = Removal.REMOVED if settled.is_removed else Removal.SENT
-        return self.removal
+        """Ask the survivors whether a removal was applied, even if the record is gone or belongs to another run."""
+        settled = await self.run_compensation(Members.settle_removal, phase=Phase.REMOVING)
+        if settled.may_be_sent and not settled.only_an_earlier_one:
+            self.member_removal.note_sent(is_applied=settled.is_removed)
+        else:  # a worker of release 0.1.0 never reports `only_an_earlier_one`, so the target counts, too
+            is_second = settled.only_an_earlier_one or self.target.follows_earlier_removal
+            self.member_removal.note_not_sent(follows_earlier_removal=is_second)
+        return self.member_removal.state
 
     async def run_compensation(
         self,
-        activity: Activity[O, R],
-        summary: str,
+        activity: Activity[InputT, ResultT],
+        summary: str = "",
         /,
         *,
         phase: Phase | None = None,
         within: timedelta | None = None,
         **fields: Any,
-    ) -> R:
-        """Run a compensation; it is retried without limit, or for as long as `within`."""
+    ) -> ResultT:
+        """Run a compensation, which is retried without limit unless `within` sets one."""
         input = self._input(activity, fields, phase)
         return await self._run(activity, input, summary, replace(timeouts_of(activity), total=within), LATE)
 
     @asynccontextmanager
     async def survivors_guarded(self) -> AsyncIterator[None]:
-        """Meanwhile nobody may restart a survivor: the edit of the StatefulSet is put back whenever it is reverted.
+        """Within this block, repeat the edit of the StatefulSet if somebody reverts it, so that no survivor restarts.
 
-        This is no step, and its end is no result.
+        The guard runs in the background and is not listed among the steps.
         """
-        guard = self._start(
-            Guard.stand_guard,
-            self._input(Guard.stand_guard, {}),
-            "nobody may restart a survivor",
-            timeouts_of(Guard.stand_guard, self._limits),
-            LATE,
-            removed=True,
-        )
-        shown = asyncio.create_task(self._show_the_end_of(guard))
+        input = self._input(Guard.stand_guard, {})
+        timeouts = timeouts_of(Guard.stand_guard, self._limits)
+        summary = options_of(Guard.stand_guard).summary_of(input)
+        guard = self._start(Guard.stand_guard, input, summary, timeouts, LATE, removed=True)
+        publishing = asyncio.create_task(self._publish_end_of(guard))
         yield
         guard.cancel()
         with suppress(ActivityError):
             await guard
-        del shown  # referenced until here, so that it is not collected
+        del publishing  # referenced until here, so that the task is not garbage-collected
 
-    async def _show_the_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
+    async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
         await workflow.wait([guard])
-        workflow.deprecate_patch("every-end-leaves-a-command")
-        self._show(ended=True)
+        versions.mark_command_after_background_task()
+        self._publish(step_ended=True)
 
     def _raise_if_stopped(self) -> None:
         if self.stop_requested and self.can_roll_back:
             raise Stopped
 
-    async def _run_forward(self, activity: Activity[O, R], input: O, summary: str) -> R:
+    async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
         self._raise_if_stopped()
-        final = LATE if self.removal in (Removal.SENT, Removal.REMOVED) else FINAL
+        final = LATE if self.member_removal.may_be_applied else FINAL
         result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
         self._raise_if_stopped()
         return result
 
-    def _input(self, activity: Activity[O, R], fields: dict[str, Any], phase: Phase | None = None) -> O:
+    def _input(
+        self, activity: Activity[InputT, ResultT], fields: dict[str, Any], phase: Phase | None = None
+    ) -> InputT:
+        """Build the input of a step, with the next generation of this run's fence."""
         self._generation += 1
         info = workflow.info()
         fence = Fence(
@@ -225,7 +224,7 @@ class Steps:
             phase=phase or self.phase,
             furthest=Phase.PREFLIGHT if self.can_roll_back else self.furthest,
             previous_run_ids=self._previous_run_ids,
-            restores_all_changes=self.knows_all_that_was_begun,
+            restores_all_changes=self.covers_earlier_runs,
             unsettled=[*self._unsettled],
         )
         self._unsettled.append(self._generation)
@@ -233,20 +232,26 @@ class Steps:
         return input  # type: ignore[no-any-return]
 
     async def _run(
-        self, activity: Activity[O, R], input: O, summary: str, timeouts: Timeouts, final: Sequence[str]
-    ) -> R:
-        name = activity.__name__
-        # A new worker that is asked a question before its first task has the time of the step before (sdk-core).
+        self,
+        activity: Activity[InputT, ResultT],
+        input: InputT,
+        summary: str,
+        timeouts: Timeouts,
+        final: Sequence[str],
+    ) -> ResultT:
+        name, options = activity.__name__, options_of(activity)
+        summary = summary or options.summary_of(input)
+        # If a new worker answers a query before its first task, `now()` is still the time of the previous step.
         ended = [step.finished_at for step in self.done[-1:]]
         self.current, self.current_since = name, max([workflow.now(), *ended])
-        self._show(ended=False)
-        self._running_is_interruptible = options_of(activity).interruptible
+        self._publish(step_ended=False)
+        self._running_is_interruptible = options.interruptible
         self._running = self._start(activity, input, summary, timeouts, final, removed=not self.can_roll_back)
         try:
-            result: R = await self._running
+            result: ResultT = await self._running
         except ActivityError as error:
-            raise self._failed(name, summary, error) from error
-        except asyncio.CancelledError:  # not an activity's: it was stopped before it was scheduled
+            raise self._note_failure(name, summary, error) from error
+        except asyncio.CancelledError:  # the activity was cancelled before Temporal had scheduled it
             if self.stop_requested:
                 raise Stopped from None
             raise
@@ -254,26 +259,25 @@ class Steps:
             self._running, self.current = None, None
         if isinstance(input, StepInput):
             self._unsettled.remove(input.fence.generation)
-        self._keep(name, summary, result, gives_back=options_of(activity).gives_back)
+        self._note_success(name, summary, result, restores=options.gives_back)
         return result
 
     def _start(
         self,
-        activity: Activity[O, R],
-        input: O,
+        activity: Activity[InputT, ResultT],
+        input: InputT,
         summary: str,
         timeouts: Timeouts,
         final: Sequence[str],
         *,
         removed: bool,
-    ) -> workflow.ActivityHandle[R]:
-        let_it_end = ActivityCancellationType.WAIT_CANCELLATION_COMPLETED
-        config = config_of(activity, summary, timeouts, final, removed=removed, cancellation=let_it_end)
+    ) -> workflow.ActivityHandle[ResultT]:
+        wait = ActivityCancellationType.WAIT_CANCELLATION_COMPLETED
+        config = config_of(activity, summary, timeouts, final, removed=removed, cancellation=wait)
         return workflow.start_activity_method(activity, input, **config)
 
-    def _keep(self, name: str, summary: str, result: StepResult, *, gives_back: bool) -> None:
-        """Remember what a step that went through has done, and what it has left on purpose."""
-        done = Step(
+    def _note_success(self, name: str, summary: str, result: StepResult, *, restores: bool) -> None:
+        step = Step(
             name=name,
             summary=summary,
             started_at=result.started_at,
@@ -281,19 +285,20 @@ class Steps:
             attempts=result.attempts,
             note=result.note,
         )
-        self._note(done, result)
+        self._note(step, result)
         if isinstance(result, LeftInPlace):
-            kept = [] if gives_back else self._left.get(name, [])  # one volume after another
-            self._left[name] = [*kept, *result.left]
-        if gives_back and not self._left.get(name):
+            # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
+            earlier = [] if restores else self._left.get(name, [])
+            self._left[name] = [*earlier, *result.left]
+        if restores and not self._left.get(name):
             self.restored.append(name)
-        self._show(ended=True)
+        self._publish(step_ended=True)
 
-    def _failed(self, name: str, summary: str, error: ActivityError) -> Exception:
+    def _note_failure(self, name: str, summary: str, error: ActivityError) -> Exception:
         cause = error.cause
         kind = (cause.type or "") if isinstance(cause, ApplicationError) else type(cause).__name__
         why = reason_of(cause or error)
-        failed = Step(
+        step = Step(
             name=name,
             summary=summary,
             started_at=self.current_since or workflow.now(),
@@ -301,24 +306,23 @@ class Steps:
             attempts=0,
             error=why,
         )
-        self._note(failed, None)
-        self._show(ended=True)
+        self._note(step, None)
+        self._publish(step_ended=True)
         return Stopped() if isinstance(cause, CancelledError) else StepFailed(name, kind, why)
 
     def _note(self, step: Step, result: StepResult | None) -> None:
         self.done.append(step)
         self._noted(step, self.phase, result)
 
-    def _show(self, *, ended: bool) -> None:
-        """Say that something has changed; the phase is upserted where it is a new one, and at each end.
+    def _publish(self, *, step_ended: bool) -> None:
+        """Publish the progress. The phase is upserted when it changes, and also whenever a step ends.
 
-        A worker that reads a history from its beginning takes a workflow task for a heartbeat that led to no command
-        after another one that led to none, and meets what it brought together with an answer that the next one brings;
-        once an update was accepted there, a replay has the two apart, and in the other order (temporalio/sdk-core,
-        worker/workflow/history_update.rs). So no end of an activity, and no cancel, is without a command.
+        The second case makes every workflow task produce a command. During a replay, Temporal's SDK takes consecutive
+        tasks without commands for heartbeats and merges them, which can reorder an activity's result and an update
+        (temporalio/sdk-core, worker/workflow/history_update.rs).
         """
-        tells_phase = ended or self.phase is not self._shown
-        if not tells_phase:
-            workflow.deprecate_patch("phase-is-told-once")
-        self._shown = self.phase
-        self._changed(tells_phase)
+        upserts_phase = step_ended or self.phase is not self._published_phase
+        if not upserts_phase:
+            versions.mark_unchanged_phase_not_upserted()
+        self._published_phase = self.phase
+        self._changed(upserts_phase)

@@ -1,4 +1,4 @@
-"""What `ReplaceFailedReplicas` asks people, once for all replicas, and what they have answered."""
+"""The questions that `ReplaceFailedReplicas` asks once for all replicas, and the answers."""
 
 from collections.abc import Callable
 from datetime import timedelta
@@ -16,7 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
 
-MOST_NAMED = 20
+MAX_NAMED_REPLICAS = 20
 RESOLVE = ["resolve retry", "resolve abandon"]
 
 
@@ -33,46 +33,46 @@ class FleetApproval:
 
     @property
     def choices(self) -> list[str]:
-        """What people can say now."""
+        """The answers that the workflow accepts now."""
         choices, state = self.open.choices if self.open else [], self._replicas.state
         may_ask = (self.open or state.approved) and not (state.node_down or self._replicas.starts_no_more)
         one_node = len(self._replicas.lost_nodes()) == 1
         return [*choices, "confirm_node_down"] if may_ask and one_node else choices
 
     def approve(self, approval: Approval) -> None:
-        """Take the approval."""
+        """Accept the approval of all plans, and add it to the audit."""
         self._replicas.state.approved = approval
         self._audit.note_answer(EventKind.APPROVED, approval)
 
     def decline(self, approval: Approval) -> None:
-        """Take the refusal."""
+        """Accept that the plans are declined, and add that answer to the audit."""
         self._declined = approval
         self._audit.note_answer(EventKind.DECLINED, approval)
 
     def resolve(self, resolution: Resolution) -> None:
-        """Take the answer to a hold."""
+        """Accept the answer to a hold, and add it to the audit."""
         self._resolved = resolution
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
     def confirm_node_down(self, reason: SignedReason) -> None:
-        """Take the confirmation that the machine is off, for every replica on it."""
+        """Accept the confirmation that the machine is off, for every replica on that node."""
         self._replicas.state.node_down = reason
         self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)
 
     def must_wait_for(self, choice: str) -> None:
-        """Refuse an answer to a question that is not open, or is answered."""
+        """Reject an answer unless its question is open and still unanswered."""
         lost, choices = self._replicas.lost_nodes(), self.choices
         if choice == "confirm_node_down" and len(lost) > 1:
             raise ApplicationError(f"{', '.join(lost)} are not Ready: confirm each to the replacements on it")
         if choice not in choices or (choice != "confirm_node_down" and self._is_answered()):
-            there = f"; it accepts: {', '.join(choices)}" if choices else ""
-            raise ApplicationError(f"this run does not wait for {choice}{there}")
+            accepted = f"; it accepts: {', '.join(choices)}" if choices else ""
+            raise ApplicationError(f"this run does not wait for {choice}{accepted}")
 
     async def why_not_approved(self) -> str:
-        """Ask for the approval of all plans; returns why there is none."""
+        """Ask for the approval of all plans; returns why they are not approved, or an empty string."""
         request, planned = self._replicas.request, self._replicas.at(Stage.PLANNED)
-        named = ", ".join(f"{each.replica} of {each.user_cluster}" for each in planned[:MOST_NAMED])
-        more = f" and {len(planned) - MOST_NAMED} more" if len(planned) > MOST_NAMED else ""
+        named = ", ".join(f"{each.replica} of {each.user_cluster}" for each in planned[:MAX_NAMED_REPLICAS])
+        more = f" and {len(planned) - MAX_NAMED_REPLICAS} more" if len(planned) > MAX_NAMED_REPLICAS else ""
         lost = [f"{node} is not Ready" for node in self._replicas.lost_nodes()]
         found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
         why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
@@ -83,11 +83,11 @@ class FleetApproval:
         return ""
 
     async def why_stopped_by_failures(self, why: str) -> str:
-        """Start no more until somebody says `retry`, or has mended what failed; returns why the rest is left."""
+        """Hold until `retry`, or until the held children continue; returns why the remaining replicas are left."""
         replicas, state, held = self._replicas, self._replicas.state, self._replicas.held
         incomplete, refused = state.incomplete, state.refused
-        left, said = await self._may_go_on(HELD, why, lambda: not replicas.too_many_failures())
-        if said:  # what has failed since people were asked still counts
+        left, retried = await self._hold(HELD, why, lambda: not replicas.too_many_failures())
+        if retried:  # failures after the question was asked still count
             state.incomplete -= incomplete
             state.refused -= refused
             for each in held:
@@ -95,32 +95,32 @@ class FleetApproval:
         return left
 
     async def why_stopped_by_node(self) -> str:
-        """Start no more on a lost node until somebody confirms that it is off; returns why the rest is left.
+        """Hold until somebody confirms that the failed node is off; returns why the remaining replicas are left.
 
-        After `retry`, as where the node is back, each replacement looks for itself.
+        After `retry`, which is the answer when the node has recovered, each child checks the node itself.
         """
         replicas, state = self._replicas, self._replicas.state
         why = f"{', '.join(replicas.lost_nodes())} is not Ready, and may still run etcd"
-        left, said = await self._may_go_on(NODE_DOWN, why, lambda: state.node_down is not None)
-        if said:
+        left, retried = await self._hold(NODE_DOWN, why, lambda: state.node_down is not None)
+        if retried:
             for each in replicas.at(Stage.PLANNED):
                 each.lost_lease = None
         return left
 
-    async def _may_go_on(self, waiting_for: str, why: str, until: Callable[[], bool]) -> tuple[str, bool]:
-        """Wait for an answer, or until nothing is to be decided.
+    async def _hold(self, waiting_for: str, why: str, until: Callable[[], bool]) -> tuple[str, bool]:
+        """Wait for an answer, or for the condition `until`.
 
-        Returns why the rest is left, and whether somebody said `retry`.
+        Returns why the remaining replicas are left (empty to continue), and whether somebody answered `retry`.
         """
         limit = self._replicas.request.limits.hold
         why = f"{why}, so {len(self._replicas.at(Stage.PLANNED))} more are not started"
         in_time = await self._ask(waiting_for, RESOLVE, limit, why, until)
-        said, self._resolved = self._resolved, None
+        resolution, self._resolved = self._resolved, None
         if not in_time:
             return f"{why}; nobody answered `retry` within {limit}", False
-        if said and said.choice is Choice.ABANDON:
-            return f"{why}; abandoned by {said.by}: {said.reason or '-'}", False
-        return "", said is not None
+        if resolution and resolution.choice is Choice.ABANDON:
+            return f"{why}; abandoned by {resolution.by}: {resolution.reason or '-'}", False
+        return "", resolution is not None
 
     async def _ask(
         self,
@@ -130,12 +130,12 @@ class FleetApproval:
         why: str,
         until: Callable[[], bool] = lambda: False,
     ) -> bool:
-        """Wait until somebody has answered, or the question has become idle; False if neither came in time."""
+        """Wait until somebody has answered, or `until` holds; False if neither came in time."""
         now = workflow.now()
         self.open = Question(waiting_for, choices, now, now + limit, why)
         self._changed()
-        asks = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
-        self._audit.asks(asks, why, self.choices, self.open.deadline)
+        wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
+        self._audit.note_question(wait_reason, why, self.choices, self.open.deadline)
         try:
             await workflow.wait_condition(
                 lambda: self._is_answered() or until(),

@@ -1,4 +1,4 @@
-"""Plans and replaces one failed replica after another, for `ReplaceFailedReplicas`, and counts what fails."""
+"""Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures."""
 
 from collections.abc import Callable
 
@@ -39,27 +39,27 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal.details import refusal
 
 MOST_REPLICAS = 2_000
-"""What one run hands to the next has at most 2 MB."""
+"""The state that a run passes to its continue-as-new is limited to 2 MB."""
 
 
 class FailedReplicas:
-    """The replicas of one `ReplaceFailedReplicas`, each of which goes through its stages here."""
+    """Moves each failed replica through its stages: found, planned, running, ended."""
 
     def __init__(self, state: Continued | None, ended: Callable[[FailedReplica], None]) -> None:
-        """`ended` is called with each replica that has come to its end."""
+        """`ended` is called for each replica that reaches its last stage."""
         self.request = FailedReplicasRequest()
         self.state = state or Continued()
         self.starts_no_more = False
         self._ended = ended
 
     async def find(self) -> None:
-        """List them, the most endangered first, and note which are being replaced already."""
+        """List the failed replicas, the most endangered first, and note which already have a running replacement."""
         survey = SurveyRequest(node=self.request.node, failed=True)
         try:
             found = await start(SurveyActivities.survey_etcd, survey, f"failed replicas {self.request.where}")
             etcds = [each for each in found.etcds if each.replacement is not Replacement.NOT_NEEDED]
-            question = RunningQuery(user_clusters=[each.namespace for each in etcds])
-            running = await start(Runs.find_running_replacements, question, "replacements that run already")
+            query = RunningQuery(user_clusters=[each.namespace for each in etcds])
+            running = await start(Runs.find_running_replacements, query, "replacements that run already")
         except ActivityError as error:
             why = f"cannot find the failed replicas: {reason_of(error.cause or error)}"
             raise ApplicationError(why, non_retryable=True) from error
@@ -91,11 +91,11 @@ class FailedReplicas:
         return f"{prefix_of(REPLACEMENT_PREFIX, self.state.admin_cluster)}{row.user_cluster}"
 
     def at(self, *stages: Stage) -> list[FailedReplica]:
-        """Those at one of these stages, the most endangered first."""
+        """Return the replicas at these stages, the most endangered first."""
         return [each for each in self.state.replicas if each.stage in stages]
 
     def next(self, free: int) -> list[FailedReplica]:
-        """Those to replace now; of a user cluster with two failed etcd, one after the other."""
+        """Choose up to `free` replicas to replace now; never two of the same user cluster at once."""
         busy = {each.user_cluster for each in self.at(Stage.STARTING, Stage.RUNNING)}
         chosen: list[FailedReplica] = []
         for row in self.at(Stage.PLANNED):
@@ -106,16 +106,16 @@ class FailedReplicas:
         return chosen
 
     def _waits_for_node(self, row: FailedReplica) -> bool:
-        """Whether people are asked here about its node; of several nodes, each replacement asks about its own."""
+        """Whether this workflow asks about the replica's failed node. With several failed nodes each child asks."""
         return row.lost_lease is not None and self.state.node_down is None and len(self.lost_nodes()) == 1
 
     @property
     def held(self) -> list[FailedReplica]:
-        """Those that have failed past the removal, and wait for people."""
+        """The replicas whose replacement has failed after the removal, and is on hold."""
         return [each for each in self.at(Stage.RUNNING) if each.is_held]
 
     def too_many_failures(self) -> str:
-        """Why no more may be started; empty if they may."""
+        """Return why no further replacement may start, or an empty string if the limits are not reached."""
         incomplete, refused = self.state.incomplete + len(self.held), self.state.refused
         if incomplete >= self.request.max_incomplete:
             return f"{incomplete} failed past the removal of the member"
@@ -124,7 +124,7 @@ class FailedReplicas:
         return ""
 
     async def plan(self, row: FailedReplica) -> None:
-        """Make the plan that is to be approved; one that the preflight refuses is not replaced."""
+        """Run the preflight for one replica. A replica whose plan is refused ends here."""
         request = self.request.replacement_of(row)
         summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
         try:
@@ -160,7 +160,7 @@ class FailedReplicas:
         return ""
 
     async def replace(self, row: FailedReplica) -> None:
-        """Start its replacement, which carries out the approved plan or none, and wait for the end."""
+        """Start the replica's replacement, which refuses any plan but the approved one, and wait until it ends."""
         row.started_at, row.reason = workflow.now(), ""
         if child := await self._start(row):
             try:
@@ -173,20 +173,20 @@ class FailedReplicas:
 
     async def follow(self, row: FailedReplica) -> None:
         """Wait for the end of a replacement that an earlier run of this workflow has started."""
-        question = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
-        ended = await start(Runs.wait_for_replacement, question, f"the end of {row.workflow_id}")
+        child = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
+        ended = await start(Runs.wait_for_replacement, child, f"the end of {row.workflow_id}")
         await self._end(row, ended.outcome, ended.reason)
         self._count(row)
 
-    def hear(self, told: ReplicaEvent) -> None:
-        """Note that a replacement waits for people past the removal."""
+    def note_event(self, told: ReplicaEvent) -> None:
+        """Note that a child is on hold after the removal."""
         for row in self.at(Stage.RUNNING):
             if row.run_id == told.run_id and told.event is WaitReason.HELD:
                 row.is_held = True
                 row.explain(f"held: {told.reason}")
 
     async def _end(self, row: FailedReplica, outcome: Outcome, reason: str) -> None:
-        """Note the end; a member that serves again, as after its pod has moved, did not have to be replaced."""
+        """Note the outcome. A member that is healthy again, for example on another node, counts as recovered."""
         nothing_done = outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
         if nothing_done and await self._serves_again(row):
             row.recover(f"it serves again; {reason}", workflow.now())
@@ -200,17 +200,17 @@ class FailedReplicas:
             found = await start(SurveyActivities.survey_etcd, survey, f"does {row.user_cluster} serve again?")
         except ActivityError:
             return False
-        mine = [
+        matching = [
             each
             for each in found.etcds
             if (each.namespace, each.name) == (row.user_cluster, row.stateful_set)
         ]
-        return bool(mine) and not mine[0].not_healthy
+        return bool(matching) and not matching[0].not_healthy
 
     async def _start(
         self, row: FailedReplica
     ) -> workflow.ChildWorkflowHandle[None, ReplacementResult] | None:
-        """Start it as a child that outlives its parent; None if somebody else has started one."""
+        """Start the replacement as a child that outlives its parent; None if a replacement already runs."""
         row.workflow_id = self._workflow_id_of(row)
         request, approval = self.request.replacement_of(row), self.state.approved
         if approval is None:
@@ -239,7 +239,7 @@ class FailedReplicas:
         return child
 
     def lost_nodes(self) -> list[str]:
-        """The nodes that are not Ready, of replicas that are to be replaced."""
+        """The nodes that are not Ready, among the nodes of the replicas that are still to be replaced."""
         rows = self.at(Stage.PLANNED, Stage.STARTING, Stage.RUNNING)
         return sorted({each.node for each in rows if each.lost_lease is not None})
 
@@ -249,11 +249,11 @@ class FailedReplicas:
 
 
 def _ending(cause: BaseException | None) -> tuple[Outcome, str]:
-    """The outcome that the error of a replacement stands for (docs/contract.md, Outcomes), and its reason."""
+    """Return the outcome and the reason for a child's error (docs/contract.md, Outcomes)."""
     if isinstance(cause, ApplicationError):
         if not cause.details:
             return Outcome.REFUSED, cause.message
         return ReplacementResult.model_validate(cause.details[0]).outcome, cause.message
     if isinstance(cause, CancelledError):
-        return Outcome.CANCELLED, "cancelled before the member was removed; everything is put back"
+        return Outcome.CANCELLED, "cancelled before the member was removed; everything is restored"
     return Outcome.INTERRUPTED, f"ended from outside: {cause}"

@@ -3,7 +3,6 @@
 import io
 import json
 import logging
-import traceback
 from collections.abc import Iterator
 
 import pytest
@@ -15,7 +14,6 @@ from replace_etcd.errors import NotYet
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.runtime import logs
-from replace_etcd.runtime.logs import LoggedError
 
 
 @pytest.fixture
@@ -30,8 +28,8 @@ def lines() -> Iterator[io.StringIO]:
     root.handlers, root.level = handlers, level
 
 
-class Ends(ActivityInboundInterceptor):
-    """An activity at the end of the chain."""
+class LastInterceptor(ActivityInboundInterceptor):
+    """Stands for the activity at the end of the chain of interceptors."""
 
     def __init__(self, error: Exception | None = None) -> None:
         self._error = error
@@ -45,7 +43,7 @@ class Ends(ActivityInboundInterceptor):
 
 async def run(error: Exception | None = None) -> None:
     request = ReplacementRequest(user_cluster="user-cluster-1", failed_replica="kube-etcd-1")
-    step = logs.StepLogs().intercept_activity(Ends(error))
+    step = logs.StepLogs().intercept_activity(LastInterceptor(error))
     input = ExecuteActivityInput(fn=step.execute_activity, args=[request], executor=None, headers={})
     await ActivityEnvironment().run(step.execute_activity, input)
 
@@ -67,26 +65,18 @@ async def test_a_step_that_fails_says_why(lines: io.StringIO) -> None:
     assert (last["event"], last["error"], last["error_type"]) == ("step failed", "no such pod", "ValueError")
 
 
-async def end_of(error: Exception) -> Exception:
-    """What Temporal is told of a step that fails with this, which it logs like this."""
-    with pytest.raises((LoggedError, type(error))) as told:
+async def fail_with(error: Exception) -> None:
+    """Run a step that fails, and log the failure as Temporal's SDK does."""
+    with pytest.raises(type(error)) as raised:
         await run(error)
-    activity.logger.warning("Completing activity as failed", exc_info=told.value)
-    return told.value
+    activity.logger.warning("Completing activity as failed", exc_info=raised.value)
 
 
-async def test_an_error_of_ours_is_one_line_and_fills_no_history_with_its_stack(lines: io.StringIO) -> None:
-    error = NotYet("the survivors differ")
-    error.__cause__ = TimeoutError()
-    told = await end_of(error)
-    assert "raise self._error" not in "".join(traceback.format_exception(told))
-    assert told.__cause__ is None
-    assert isinstance(told, LoggedError)
-    assert (told.type, told.message) == ("NotYet", "the survivors differ")
+async def test_an_expected_error_is_logged_once(lines: io.StringIO) -> None:
+    await fail_with(NotYet("the survivors differ"))
     assert json.loads(lines.getvalue().splitlines()[-1])["event"] == "step failed"
 
 
-async def test_what_nobody_expected_keeps_its_stack(lines: io.StringIO) -> None:
-    told = await end_of(KeyError("metadata"))
-    assert "raise self._error" in "".join(traceback.format_exception(told))
+async def test_an_unexpected_error_is_logged_with_its_stack_trace(lines: io.StringIO) -> None:
+    await fail_with(KeyError("metadata"))
     assert "raise self._error" in json.loads(lines.getvalue().splitlines()[-1])["exception"]

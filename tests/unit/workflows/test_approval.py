@@ -11,7 +11,7 @@ from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
-from workflows.engine.deleted_node import approval_holds
+from workflows.engine.approval import approval_holds
 from workflows.engine.parent import Parent
 
 LOST = TARGET.model_copy(update={"node_ready": False, "node_lease": "2026-01-01T00:00:00Z"})

@@ -1,0 +1,85 @@
+"""Every patch id of the workflows (https://docs.temporal.io/develop/python/versioning).
+
+A running workflow replays its history, so a change to the commands of a workflow needs a patch id. Each predicate is
+true for a new run, and false while a history from before the change is replayed. A `mark_` function writes a marker
+that all released histories contain: the old branch is gone, but the marker has to stay in its place.
+
+Where a predicate is asked is part of the history, too. Do not move a call, or reorder the operands around one.
+"""
+
+from temporalio import workflow
+
+
+def second_removal_is_known() -> bool:
+    """Whether the run distinguishes a member that failed after an earlier removal; it cannot be rolled back."""
+    return workflow.patched("a-member-is-removed-in-its-turn")
+
+
+def second_removal_keeps_the_budget() -> bool:
+    """Whether the strict PodDisruptionBudget stays while a second member is evicted."""
+    return workflow.patched("the-budget-stays-after-a-removal")
+
+
+def second_removal_ignores_a_stop() -> bool:
+    """Whether a run that can no longer roll back removes the member although a stop was requested."""
+    return workflow.patched("no-way-back-is-finished")
+
+
+def node_is_checked_after_the_lock() -> bool:
+    """Whether the run notices a node that failed while the run waited for the node's lock."""
+    return workflow.patched("a-node-may-be-lost-while-it-is-waited-for")
+
+
+def new_node_is_shared() -> bool:
+    """Whether replicas that moved to a new volume use their new node without its lock."""
+    return workflow.patched("the-new-node-is-shared")
+
+
+def approval_survives_a_deleted_node() -> bool:
+    """Whether an approval stays valid when the failed node is deleted from Kubernetes."""
+    return workflow.patched("a-node-may-be-deleted")
+
+
+def approval_survives_a_moved_pod() -> bool:
+    """Whether an approval stays valid when the run itself has let the pod start on another node."""
+    return workflow.patched("a-pod-that-moved-is-no-change")
+
+
+def abandon_is_asked_once() -> bool:
+    """Whether `abandon`, as the answer about a failed node, also ends the hold that follows."""
+    return workflow.patched("abandon-is-said-once")
+
+
+def mark_earlier_changes_inherited() -> None:
+    """Mark that the run takes responsibility for what earlier runs have changed or sent."""
+    workflow.deprecate_patch("nothing-begun-is-forgotten")
+
+
+def mark_left_alarm_disarmed() -> None:
+    """Mark that a resumed run first disarms the alarm of the removed member."""
+    workflow.deprecate_patch("disarm-left-alarm")
+
+
+def mark_guard_during_node_hold() -> None:
+    """Mark that the StatefulSet is guarded while the run waits for a failed node."""
+    workflow.deprecate_patch("guard-while-a-node-is-waited-for")
+
+
+def mark_approval_survives_a_recovered_node() -> None:
+    """Mark that an approval stays valid when the failed node becomes Ready again."""
+    workflow.deprecate_patch("a-node-that-is-back-is-no-change")
+
+
+def mark_early_answer_deferred() -> None:
+    """Mark that an answer which arrives before the run's start event is audited after that event."""
+    workflow.deprecate_patch("told-after-the-start")
+
+
+def mark_command_after_background_task() -> None:
+    """Mark that the end of a background task, or a cancellation, is followed by a command (see `Steps._publish`)."""
+    workflow.deprecate_patch("every-end-leaves-a-command")
+
+
+def mark_unchanged_phase_not_upserted() -> None:
+    """Mark that the search attribute of the phase is not upserted again when a step begins."""
+    workflow.deprecate_patch("phase-is-told-once")

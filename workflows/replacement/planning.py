@@ -1,0 +1,115 @@
+"""Runs the preflight: before the first change, after an approval, and whenever a run continues after a wait."""
+
+from datetime import timedelta
+
+from temporalio import workflow
+
+from workflows.engine import versions
+from workflows.engine.approval import approval_holds, differs_only_as_expected
+from workflows.engine.errors import StepFailed
+from workflows.engine.parent import Parent
+from workflows.replacement.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.preflight import PreflightActivities
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.plan import Plan, ReplacementTarget, Resume
+    from replace_etcd.models.result import Outcome
+    from replace_etcd.temporal.details import refusal
+    from replace_etcd.temporal.search_attributes import FAILED_REPLICA
+
+CHANGED_SINCE_APPROVAL = "the cluster has changed since the plan was approved"
+
+
+async def make_plan(run: Run) -> None:
+    """Check everything before the first change. If a check refuses, the run ends as refused."""
+    plan = await _preflight(run)
+    if plan.target is None:
+        run.report.fail(Outcome.REFUSED, f"{refusal(plan)}; {nothing_changed()}")
+    _adopt(run, plan, plan.target)
+
+
+async def wait_for_approval(run: Run) -> None:
+    """Wait for `approve`, and then check that the approved plan still describes the cluster."""
+    approved, limit = run.target, run.request.limits.approval
+    run.enter(Phase.WAITING_FOR_APPROVAL)
+    if not await run.questions.wait_for_approval(limit):
+        run.report.fail(Outcome.DECLINED, f"nobody approved within {limit}; {nothing_changed()}")
+    if declined := run.questions.declined:
+        run.report.fail(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
+    run.enter(Phase.PREFLIGHT)
+    await make_plan(run)
+    if not approval_holds(approved, run.target):
+        run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
+
+
+def take_approval_of_parent(run: Run, parent: Parent) -> None:
+    """Use the approval that `ReplaceFailedReplicas` got for many plans, unless this run's plan differs by now."""
+    deleting_old_data = run.target.model_copy(
+        update={"keeps_old_data": False}
+    )  # keeping data needs no approval
+    if not (parent.has_approved(run.target) or parent.has_approved(deleting_old_data)):
+        run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
+    run.questions.approve(parent.approval)
+
+
+async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved: bool = False) -> None:
+    """Check everything again after steps have run. A check that refuses now counts as a failed step.
+
+    So does a pod that has left the `locked_node`. `pod_was_moved` if the run itself let the pod start on another node.
+    """
+    approved = run.plan.target
+    plan = await _preflight(run)
+    target = plan.target
+    if target is None:
+        raise StepFailed("preflight", "PreflightRefused", refusal(plan))
+    is_second_removal = bool(approved and approved.follows_earlier_removal and target.follows_earlier_removal)
+    approval_applies = run.questions.approved and (run.steps.can_roll_back or is_second_removal)
+    if approval_applies and not differs_only_as_expected(approved, target, pod_was_moved=pod_was_moved):
+        raise StepFailed("preflight", "Moved", CHANGED_SINCE_APPROVAL)
+    if locked_node is not None and target.node != locked_node:
+        raise StepFailed("preflight", "Moved", f"{target.replica} has left {locked_node} meanwhile")
+    _adopt(run, plan, target)
+
+
+def nothing_changed() -> str:
+    """Say that the run has ended before its first change; after a workflow reset, older changes may exist."""
+    info = workflow.info()
+    if info.run_id == info.first_execution_run_id:
+        return "nothing was changed"
+    return "this run changed nothing; changes of the earlier run are in its record, if it has one"
+
+
+async def _preflight(run: Run) -> Plan:
+    # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
+    awaits_approval = run.request.require_approval and not run.questions.approved
+    request = run.request.model_copy(
+        update={"drain": run.request.drain_mode, "require_approval": awaits_approval}
+    )
+    summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
+    plan = (await run.steps.run_read_only(PreflightActivities.preflight, request, summary)).plan
+    if plan.target and plan.target.follows_earlier_removal and not versions.second_removal_is_known():
+        target = plan.target.model_copy(update={"follows_earlier_removal": False})
+        plan = plan.model_copy(update={"target": target})
+    run.report.plan = plan
+    run.silent_since = (
+        workflow.now() - timedelta(seconds=plan.silent_seconds) if plan.silent_seconds else None
+    )
+    return plan
+
+
+def _adopt(run: Run, plan: Plan, target: ReplacementTarget) -> None:
+    """Make the plan's target the target of all later steps."""
+    resume = plan.resume or Resume(step=Phase.PREFLIGHT, why="")
+    run.target = target
+    run.steps.bind(
+        plan.target_for_steps(target),
+        run.request.limits,
+        previous_run_ids=resume.previous_run_ids,
+        furthest=Phase.REJOINING if target.follows_earlier_removal else resume.step,
+    )
+    run.steps.member_removal.note_preflight(
+        is_removed=target.is_removed, follows_earlier_removal=target.follows_earlier_removal
+    )
+    run.audit.bind(target.replica)
+    workflow.upsert_search_attributes([FAILED_REPLICA.value_set(target.replica)])

@@ -1,0 +1,86 @@
+"""The beginning of the runbook: take the locks and back up the PodDisruptionBudget, before etcd's objects change."""
+
+from temporalio import workflow
+
+from workflows.engine import versions
+from workflows.engine.errors import StepFailed
+from workflows.replacement.planning import plan_again
+from workflows.replacement.run import Run
+from workflows.replacement.todo import todo_after
+
+with workflow.unsafe.imports_passed_through():
+    from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.node import NodeActivities as Node
+    from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
+    from activities.replacement_record import RecordActivities as Record
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.plan import Resume
+    from replace_etcd.models.request import PdbMode
+
+
+async def reserve(run: Run) -> None:
+    """Decide what is left to do, lock the record and the node, and back up the PodDisruptionBudget (step 1)."""
+    resume = run.plan.resume
+    run.todo = todo_after(resume)
+    await _inherit_earlier_changes(run, resume)
+
+    run.enter(Phase.PROTECTING)
+    await run.step(Record.claim_replacement_record)
+    if resume and resume.alarm_stands:  # the alarm blocks every write, so it comes before any wait
+        versions.mark_left_alarm_disarmed()
+        await run.step(Members.disarm_alarm_of_removed_member)
+    await _wait_for_usable_node(run)
+    while run.todo.wipe and _needs_node_lock(run):
+        await _lock_node(run)
+        if run.target.node_ready or not versions.node_is_checked_after_the_lock():
+            break
+        await _wait_for_usable_node(run)
+    run.enter(Phase.PROTECTING)
+    await run.step(Budget.back_up_pod_disruption_budget)
+
+
+async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
+    """Take over the removal, the new member and the compensations of an earlier run, or of this run before a hold."""
+    removal = run.steps.member_removal
+    if not run.todo.remove:
+        removal.note_sent(is_applied=True)
+    elif removal.is_unconfirmed:
+        versions.mark_earlier_changes_inherited()
+        await run.steps.confirm_removal()
+        if removal.may_be_applied:
+            why = "the removal that was sent earlier may still be applied"
+            raise StepFailed("settle_removal", "OutcomeUnknown", why)
+    if resume is None:
+        return
+    if not run.todo.add:
+        run.report.new_member_id = resume.new_member_id
+    if resume.previous_run_ids or not removal.can_roll_back:
+        versions.mark_earlier_changes_inherited()
+        run.compensations.expect_everything(resume.backup or run.compensations.backup)
+
+
+async def _wait_for_usable_node(run: Run) -> None:
+    """Hold until the pod's node is Ready; with `--new-volume`, until somebody has confirmed that the node is off."""
+    while not run.target.node_ready:
+        if run.target.volume_to_leave and run.recovery.is_known_to_be_off(run.target):
+            return
+        moved = await run.recovery.leave_dead_node(run.target, run.request.limits)
+        await plan_again(run, pod_was_moved=moved)
+
+
+def _needs_node_lock(run: Run) -> bool:
+    """Only one replacement at a time may drain a node, or leave pods on that node without a PodDisruptionBudget.
+
+    Replicas that have moved to a new volume do neither on their new node.
+    """
+    if run.has_left_a_volume and run.target.is_removed and versions.new_node_is_shared():
+        return False
+    disturbs_node = run.request.pod_disruption_budget is PdbMode.DELETE or run.drains_node
+    return disturbs_node and not run.target.volume_to_leave
+
+
+async def _lock_node(run: Run) -> None:
+    run.enter(Phase.WAITING_FOR_NODE)
+    taken = await run.step(Node.take_node)
+    if taken.waited:  # the cluster may have changed meanwhile
+        await plan_again(run, locked_node=run.target.node)

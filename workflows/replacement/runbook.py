@@ -1,0 +1,72 @@
+"""The main procedure: the steps of the vendor's runbook, in an order that keeps the quorum.
+
+The numbers are the runbook's. Steps without a number are missing there (docs/runbook.md has the reason for each). A
+step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
+"""
+
+from temporalio import workflow
+
+from workflows.replacement.eviction import evict_and_mount_volume
+from workflows.replacement.member_removal import remove_member
+from workflows.replacement.new_volume import move_to_new_volume
+from workflows.replacement.reservation import reserve
+from workflows.replacement.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.data_directory import DataDirectoryActivities as Data
+    from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.node import NodeActivities as Node
+    from activities.old_data import OldDataActivities as OldData
+    from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
+    from activities.replacement_record import RecordActivities as Record
+    from activities.restart import RestartActivities as Restart
+    from activities.stateful_set import StatefulSetActivities as Template
+    from activities.utility_pod import UtilityPodActivities as Utility
+    from activities.verification import VerificationActivities as Verification
+    from replace_etcd.models.phase import Phase
+
+
+# fmt: off
+async def replace_member(run: Run) -> None:
+    """Replace the failed member. A resumed run skips the parts that the preflight found done."""
+    await reserve(run)                                            # lock the record and the node; 1: back up the PDB
+    while run.target.volume_to_leave:                             # --new-volume
+        await move_to_new_volume(run)                             # removes the member, then plans again
+        await reserve(run)
+
+    if run.todo.wipe:
+        if run.follows_a_removal:                                 # resumed: the strict PDB comes first
+            await run.step(Budget.protect_survivors)
+        await run.step(Template.join_existing_on_delete)          # 3: --initial-cluster-state=existing
+        run.enter(Phase.DRAINING)
+        await run.step(Node.cordon_node)                          # 4
+        await evict_and_mount_volume(run)                         # 2, 4, 6
+        if run.todo.remove:
+            await remove_member(run)                              # snapshot; 5: the point of no return
+        run.enter(Phase.CLEANING)
+        await run.step(Data.clean_data_directory)                 # 7
+    elif run.todo.protect_again:                                  # resumed after the wipe
+        run.enter(Phase.ADDING)
+        await run.step(Budget.protect_survivors)
+        await run.step(Template.join_existing_on_delete)
+
+    if run.todo.add:
+        await run.step(Utility.delete_utility_pod)                # 8
+        run.enter(Phase.ADDING)
+        await run.step(Members.add_member)
+        await run.step(Node.uncordon_node, keeps_it=True)         # 9; the node stays locked until the end
+        run.enter(Phase.REJOINING)
+        await run.step(Members.promote_member)
+        await run.step(Members.wait_for_voter)
+
+    run.enter(Phase.RESTORING)
+    await run.step(Template.restore_initial_cluster_state)        # 10
+    await run.step(Restart.restart_replaced_pod)
+    await run.step(Template.restore_update_strategy)              # only now, when no pod is left to restart
+    await run.step(Budget.restore_pod_disruption_budget)          # 11
+    run.enter(Phase.VERIFYING)
+    run.report.members = (await run.step(Verification.verify_replacement)).members
+    if run.target.keeps_old_data:
+        await run.step(OldData.delete_old_data)
+    await run.step(Record.delete_replacement_record)
+# fmt: on
