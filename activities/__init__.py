@@ -1,7 +1,7 @@
-"""The steps of a replacement, one module for each thing acted on.
+"""The Temporal activities that are the steps of a replacement, one module for each thing acted on.
 
-Every change is made by observing, acting if needed, and observing again. It is fenced (replace_etcd/record/fence.py),
-so that a late attempt changes nothing.
+Every step that changes the cluster observes, acts if needed, and observes again, so it is safe to retry. Its changes
+are also fenced (replace_etcd/record/fence.py), so that a stale attempt changes nothing.
 """
 
 import replace_etcd  # noqa: F401 - makes the names of earlier releases importable

@@ -1,7 +1,6 @@
-"""The audit: events are appended while the steps of a replacement go on.
+"""Appends the events of a run to the audit database while the replacement is in progress.
 
-A repeat changes nothing, because each event of a run has its own key. If the database cannot be used, the step is
-retried, and the workflow keeps what was not delivered.
+If the database is unavailable, the step is retried, and the workflow keeps the undelivered events.
 """
 
 from replace_etcd.models.audit import AuditEvent, EventKind
@@ -11,22 +10,22 @@ from replace_etcd.toolbox import Toolbox
 
 
 class AuditActivities:
-    """Steps that act on the audit's database."""
+    """Steps that write to the audit database."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
     @step(attempt=10, total=20, waits=True)
     async def append_audit_events(self, input: AuditInput) -> StepResult:
-        """Append the events that are not there yet."""
+        """Append the events that the database does not have yet. Idempotent: each event of a run has a unique key."""
         if self._tools.audit is None:
             return StepResult(note="no audit is kept, because REPLACE_ETCD_AUDIT is empty")
-        events = [await self._with_who_started(event) for event in input.events]
+        events = [await self._with_starter(event) for event in input.events]
         appended = await self._tools.audit.append(events)
         return StepResult(note=f"{appended} of {len(input.events)} events were new")
 
-    async def _with_who_started(self, event: AuditEvent) -> AuditEvent:
-        """Add Temporal's name for the client to a request that does not say who asks."""
+    async def _with_starter(self, event: AuditEvent) -> AuditEvent:
+        """Add the Temporal client's identity to a `started` event whose request names no requester."""
         if event.kind is not EventKind.STARTED or event.data.get("request", {}).get("requested_by"):
             return event
         by = await self._tools.runs.requested_by(event.workflow_id, event.run_id)

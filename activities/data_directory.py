@@ -1,7 +1,7 @@
-"""Step 7 of the runbook: empty the data directory of the removed member, and no other.
+"""Step 7 of the runbook: empty the data directory of the removed member, and never another directory.
 
-This step checks what only the API server and the survivors know. The command checks the rest by itself, inside the
-utility Pod (`replace_etcd/kubernetes/pods/wipe.py`).
+This step checks the preconditions that only the API server and the survivors know. The wipe command checks the
+remaining preconditions inside the utility Pod (`replace_etcd/kubernetes/pods/wipe.py`).
 """
 
 from replace_etcd.cluster import POD
@@ -26,7 +26,7 @@ from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 
 WIPE_SECONDS = 300.0
-# $@ data directory, and that of the log; the beginning of a log of etcd says to which member it belongs
+# Prints the start of the first write-ahead log, which has the member id. $@: the data directory and the WAL directory.
 BEGINNING_OF_LOG = rf"""
 log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' ! -path '*/{OLD_DATA}*' | sort | head -n 1)
 if [ -n "$log" ]; then head -c 4096 "$log"; fi
@@ -43,12 +43,13 @@ class DataDirectoryActivities:
 
     @step(attempt=400, total=1800)
     async def clean_data_directory(self, input: UtilityPodInput) -> StepResult:
-        """Empty the directory, with its dot files, and check that it is empty.
+        """Empty the data directory, including dot files, and verify that it is empty.
 
-        `PreconditionFailed` if a member with this name or peer URL is still listed (a data directory never serves two
-        member ids: a wiped voter that keeps its id loses acknowledged writes), or if another pod still uses the volume.
-        `UtilityPodGone` without a utility Pod; `VolumeTaken` if a pod uses the volume that nobody deletes, because
-        somebody uncordoned the node.
+        Idempotent: wiping an empty directory changes nothing, and every attempt first checks that no member uses it.
+
+        Raises `PreconditionFailed` if a member with this name or peer URL is still listed (a wiped voter that keeps its
+        id loses acknowledged writes), or if a terminating pod still uses the volume. Raises `VolumeTaken` if another
+        pod uses the volume because somebody uncordoned the node, and `UtilityPodGone` if the utility Pod was deleted.
         """
         target = input.target
         async with (
@@ -56,7 +57,8 @@ class DataDirectoryActivities:
             guarded_edit(self._tools, attempt, target),
         ):
             if input.fence.run_id != input.fence.first_run_id:
-                # A reset may have forgotten the new member. Then the utility Pod is gone, which leads to a new plan.
+                # A reset run may not know that the new member exists. The utility Pod is gone in that case, and
+                # `UtilityPodGone` makes the workflow plan again.
                 await self._volume_must_be_free(input)
             await keep_cordoned(self._tools, attempt, target)
             await self._must_be_removed(input)
@@ -81,7 +83,7 @@ class DataDirectoryActivities:
         return StepResult(note=f"{target.data_path} on {target.claim} is empty{kept}")
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
-        """A successor that somebody has added may be listed, as long as it has neither started nor any data."""
+        """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""
         members, added = await self._survivors.members(input.target), input.target.added_member_id
         must_leave_no_member(members, input.target)
         if is_listed(members, added) and belongs_to_member(await self._beginning_of_log(input), added):
@@ -105,7 +107,7 @@ class DataDirectoryActivities:
         answer = await self._tools.cluster.stream(
             target.user_cluster, pod, CONTAINER, command, keep, seconds=READ_SECONDS, silence=READ_SECONDS
         )
-        output_of("reading the log of etcd in the utility Pod", answer)
+        output_of("reading etcd's write-ahead log in the utility Pod", answer)
         return bytes(read)
 
     async def _volume_must_be_free(self, input: UtilityPodInput) -> None:
@@ -127,8 +129,9 @@ class DataDirectoryActivities:
 
 
 def belongs_to_member(log: bytes, member_id: str) -> bool:
-    """Whether a log of etcd begins with this member's id: field 1 of its metadata, before the cluster's id.
+    """Whether the start of a write-ahead log has this member id.
 
+    The id is protobuf field 1 of the log's metadata, and the cluster id follows it:
     https://github.com/etcd-io/etcd/blob/1423693b34904d4c432ea534e5f85adb7a97be71/api/etcdserverpb/etcdserver.proto
     """
     number, encoded = int(member_id, 16), bytearray(b"\x08")

@@ -1,7 +1,7 @@
-"""A node that does not answer: its pod is force-deleted only after a person has confirmed that the machine is off.
+"""Force-deletes the pod of an unresponsive node, after a person has confirmed that the machine is off.
 
-Force-deletion removes the object at once, and the old process may still write to the same data. So only somebody who
-knows that the machine is off may ask for it (docs/contract.md, One node, many user clusters).
+Force-deletion removes the Pod object at once, even if the old process still writes to the volume. That is why the
+confirmation is required (docs/contract.md, One node, many user clusters).
 """
 
 from replace_etcd.cluster import LEASE, NODE, POD
@@ -29,11 +29,13 @@ class DeadNodeActivities:
 
     @step(attempt=240, total=600, waits=True)
     async def delete_pod_of_dead_node(self, input: NodeDownInput) -> StepResult:
-        """Delete the pinned pod by its uid, without grace, and wait until its successor has a node.
+        """Force-delete the failed pod, and wait until the re-created pod is scheduled.
 
-        It is not waited for if its volume is to be left on the node: that happens after the removal of the member.
-        `PreconditionFailed` if the node has renewed its Lease since the confirmation, if it was re-created, or if the
-        volume can neither move to another node nor be left.
+        Idempotent: the pod is deleted by UID, so a retry never deletes the re-created pod.
+
+        With `new_volume` the step does not wait, since the pod can only move after the member is removed. Raises
+        `PreconditionFailed` if the node has renewed its Lease since the confirmation, if the node was re-created, or if
+        the volume can neither move to another node nor be left behind.
         """
         target = input.target
         async with fenced(self._tools, input) as attempt:
@@ -65,7 +67,7 @@ class DeadNodeActivities:
         )
 
     async def _delete(self, attempt: Attempt, target: ReplacementTarget) -> None:
-        """Delete the pinned pod, unless an earlier attempt did, or it has started on another node since the plan."""
+        """Delete the failed pod, unless it is gone already or was scheduled on another node since the plan."""
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is None or pod["metadata"]["uid"] != target.pod_uid:
             return

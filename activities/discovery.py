@@ -1,22 +1,22 @@
-"""The etcd StatefulSets that the worker's identity may see. Read-only."""
+"""Lists the etcd StatefulSets that the worker is permitted to read. Read-only."""
 
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
 from replace_etcd.toolbox import Toolbox
 
-MOST = 500  # Temporal takes results of at most 2 MB
+MOST = 500  # results listed; Temporal limits a result to 2 MB
 
 
 class DiscoveryActivities:
-    """The step that looks for etcd."""
+    """The step that finds etcd StatefulSets."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
     @step(attempt=30, total=60, priority=FIRST)
     async def discover_etcd(self, request: DiscoveryRequest) -> DiscoveryResult:
-        """List them, as far as the rights go."""
+        """List the etcd StatefulSets, and report where the worker lacks the permission to search."""
         found, not_seen = await find_etcds(self._tools, request.user_cluster)
         if len(found) > MOST:
             not_seen.append(f"{len(found) - MOST} more are not listed: name a namespace with --user-cluster")

@@ -1,6 +1,7 @@
-"""The health of every etcd that the worker's identity may see. Read-only.
+"""Reports the health of every etcd cluster that the worker is permitted to read. Read-only.
 
-Kubernetes is read first, in a few lists. Then each etcd is judged by them, in `replace_etcd/survey/many_etcds.py`.
+The Kubernetes objects are read first, with a few list requests. `replace_etcd/survey/many_etcds.py` then evaluates each
+etcd cluster from those objects.
 """
 
 from replace_etcd.cluster import Object
@@ -26,7 +27,7 @@ NARROW = "ask for one user cluster, one node, or only the failed"
 
 
 class SurveyActivities:
-    """The step that looks for failed members."""
+    """The step that finds failed members."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -34,10 +35,14 @@ class SurveyActivities:
 
     @step(attempt=45, total=70, priority=FIRST)
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:
-        """List them as far as the rights go, the most endangered first, and only those that the filters let through."""
+        """List the etcd clusters that match the request's filters, with their health, the most endangered first."""
         found, not_seen = await find_etcds(self._tools, request.user_cluster)
-        containers = {(etcd.namespace, pod): etcd.container for etcd, one in found for pod in pod_names(one)}
-        selectors = {_selector(one) for _, one in found}
+        containers = {
+            (etcd.namespace, pod): etcd.container
+            for etcd, stateful_set in found
+            for pod in pod_names(stateful_set)
+        }
+        selectors = {_selector(stateful_set) for _, stateful_set in found}
         pods, nodes = await gather(
             read_member_pods(self._tools, containers, selectors), read_ready_nodes(self._tools)
         )
@@ -48,14 +53,18 @@ class SurveyActivities:
                 "nodes may not be listed, so a dead one is noticed late: grant the worker list of nodes"
             )
         claims = {
-            (etcd.namespace, pod): claim_names(one, pod) for etcd, one in found for pod in pod_names(one)
+            (etcd.namespace, pod): claim_names(stateful_set, pod)
+            for etcd, stateful_set in found
+            for pod in pod_names(stateful_set)
         }
         pods = await find_lost_nodes(self._tools, pods, claims, nodes or {})
-        one_survey = EtcdSurvey(self._tools.settings, self._etcd, pods, nodes, self._tools)
+        survey = EtcdSurvey(self._tools.settings, self._etcd, pods, nodes, self._tools)
         thoroughly = request.user_cluster is not None
-        etcds = await gather(*(one_survey.read(etcd, one, thoroughly=thoroughly) for etcd, one in found))
-        if one_survey.without_logs:
-            not_seen.append(f"no log may be read in {some_of(one_survey.without_logs)}: {GRANT_LOGS}")
+        etcds = await gather(
+            *(survey.read(etcd, stateful_set, thoroughly=thoroughly) for etcd, stateful_set in found)
+        )
+        if survey.without_logs:
+            not_seen.append(f"no log may be read in {some_of(survey.without_logs)}: {GRANT_LOGS}")
         wanted = sorted((each for each in etcds if is_asked_for(each, request)), key=by_danger)
         listed = cut(wanted)
         if left_out := len(wanted) - len(listed):

@@ -1,8 +1,8 @@
-"""The janitor finds the records of runs that were ended from outside, and takes them over.
+"""The janitor's steps: find the records of interrupted replacements, and take them over.
 
-A terminated workflow runs no compensation, and a server that lost its database does not even know of it. The record
-shows it, together with the Temporal that it names. A record is taken over only if that Temporal says that its runs have
-ended, or if a person says so (docs/contract.md, Fencing, 6).
+A terminated workflow runs no compensation, and a Temporal server that lost its database does not know the workflow at
+all. In both cases the record (a ConfigMap) remains, and names its Temporal cluster and its run. A record is taken over
+only if that Temporal cluster, or a person, confirms that the run has ended (docs/contract.md, Fencing, 6).
 """
 
 from contextlib import suppress
@@ -41,8 +41,8 @@ VERDICTS = {
     Chain.SUCCEEDED_BY: JanitorAction.SUCCEEDED,
     Chain.UNKNOWN: JanitorAction.UNKNOWN,
 }
-# In these phases a run waits for people or other runs, and the budget exists. No limit of a request is longer than
-# LONGEST_WAIT (replace_etcd/models/request.py).
+# In these phases a run waits for people or for other runs, and the PodDisruptionBudget exists. A request cannot set a
+# limit above LONGEST_WAIT (replace_etcd/models/request.py).
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
 BY_HAND = "follow the instructions in the ConfigMap, then delete it"
@@ -56,8 +56,11 @@ class JanitorActivities:
 
     @step(attempt=60, total=180, priority=FIRST)
     async def find_interrupted_replacements(self, search: Search) -> RecordsFound:
-        """Read every record, and ask Temporal about its run; changes nothing but, in a sweep, the audit."""
-        records = [await self._judge(found) for found in await self._records(search)]
+        """Read every record, and ask Temporal for the state of the record's run.
+
+        Changes nothing in the cluster. A sweep over all user clusters also completes the audit of interrupted runs.
+        """
+        records = [await self._classify(found) for found in await self._records(search)]
         admin_cluster = self._tools.settings.admin_cluster
         if search.user_cluster is None:
             recorded = {record.run_id for record in records}
@@ -66,10 +69,12 @@ class JanitorActivities:
 
     @step(attempt=150, total=900, priority=FIRST)
     async def take_over_record(self, input: TakeOverInput) -> TakenOver:
-        """Take over the record by compare-and-swap, once no change of its last holder can take effect any more.
+        """Take over the record by compare-and-swap, after the lease of its last holder has expired.
 
-        Done if this run has it. `LockLost`, without any change, if another run has taken it, if its run is still open,
-        or if it has an outcome and no person has asked for it.
+        Idempotent: if the record names this run already, the step returns its contents.
+
+        Raises `LockLost`, without any change, if another run has taken the record, if the record's run is still open,
+        or if the record has an outcome and no person has asked for the takeover.
         """
         while True:
             config_map, record = await self._read(input)
@@ -78,17 +83,18 @@ class JanitorActivities:
                 return await self._taken_over(record)
             await self._must_be_free(record, input)
             await wait_for_lease_end(record)
-            taken = self._for_this_run(record, input)
+            taken = self._assign_to_this_run(record, input)
             data = record_data(self._tools, taken)
-            with suppress(Conflict):  # the last attempt has just released it: read it again
+            with suppress(Conflict):  # the last holder has just released the record: read it again
                 await self._tools.cluster.replace(CONFIG_MAP, config_map | {"data": data})
                 return await self._taken_over(taken)
 
     @step(attempt=30, total=60, priority=FIRST)
     async def protect_stuck_replacement(self, input: ProtectInput) -> StepResult:
-        """Log an error, and create the budget if there is none; this is always safe, and the record is not taken over.
+        """Log an error about a stuck replacement, and re-create its PodDisruptionBudget if that is missing.
 
-        A budget that exists is left as it is.
+        Idempotent: an existing PodDisruptionBudget is not changed. Creating it is always safe, so the step does not
+        take over the record.
         """
         activity.logger.error(f"a replacement makes no progress: {input.why}")
         config_map = await self._tools.cluster.get(
@@ -96,7 +102,7 @@ class JanitorActivities:
         )
         record = Record.from_data(config_map["data"]) if config_map else None
         if record is None or record.backup is None or record.backup.manifest is None:
-            return StepResult(note="the record has no backup of a budget")
+            return StepResult(note="the record has no backup of a PodDisruptionBudget")
         wanted = record.backup.manifest
         name = wanted["metadata"]["name"]
         if await self._tools.cluster.get(PDB, name, input.user_cluster) is not None:
@@ -119,7 +125,7 @@ class JanitorActivities:
             raise Forbidden(error.status, error.reason, f"{error.message}; {GRANT_LIST}") from error
 
     async def _one_record(self, user_cluster: str) -> Object | None:
-        """Read one of many records; one that is forbidden, as in a deleted user cluster, must not hide the others."""
+        """Read a record during a sweep. A forbidden record, as in a deleted user cluster, is logged and skipped."""
         try:
             return await self._tools.cluster.get(CONFIG_MAP, self._tools.settings.record, user_cluster)
         except Forbidden as error:
@@ -128,7 +134,7 @@ class JanitorActivities:
             )
             return None
 
-    async def _judge(self, config_map: Object) -> Restored:
+    async def _classify(self, config_map: Object) -> Restored:
         user_cluster = config_map["metadata"]["namespace"]
         try:
             record = Record.from_data(config_map.get("data") or {})
@@ -140,7 +146,7 @@ class JanitorActivities:
             return _found(user_cluster, record, JanitorAction.BY_HAND, f"by {record.taken_by_hand}")
         if record.outcome is not None:
             return _found(user_cluster, record, JanitorAction.CONCLUDED, record.reason)
-        chain = await self._chain(record)
+        chain = await self._run_state(record)
         idle = datetime.now(UTC) - record.updated_at
         if chain is not Chain.CLOSED and idle > self._longest_idle(record):
             why = (
@@ -150,11 +156,11 @@ class JanitorActivities:
             return _found(user_cluster, record, JanitorAction.STUCK, why)
         return _found(user_cluster, record, VERDICTS[chain], record.reason)
 
-    async def _chain(self, record: Record) -> Chain:
-        """Return the state of the record's run; one with the id of this workflow counts as closed.
+    async def _run_state(self, record: Record) -> Chain:
+        """Return the state of the record's run. A run with this janitor's own workflow id counts as closed.
 
-        Temporal lets only one run of an id be open, and that is this one. So the record was left by an earlier run, or
-        by the run that this one is a reset of.
+        Temporal allows only one open run for each workflow id, and that is the current run. So such a record was left
+        by an earlier janitor run, or by this run before it was reset.
         """
         chain = await self._tools.runs.state_of(record)
         mine = record.workflow_id == activity.info().workflow_id
@@ -174,20 +180,20 @@ class JanitorActivities:
         return config_map, Record.from_data(config_map["data"])
 
     async def _must_be_free(self, record: Record, input: TakeOverInput) -> None:
-        """Check again right before taking over: there may be a reset, a new run, or a person who goes on by hand."""
+        """Check again right before the takeover: a reset, a new run or a person may have claimed the record."""
         must_not_be_taken_by_hand(record)
         if record.first_run_id != input.from_first_run:
-            raise LockLost(f"the record belongs to {record.workflow_id}, run {record.first_run_id}, now")
+            raise LockLost(f"the record now belongs to {record.workflow_id}, run {record.first_run_id}")
         if record.outcome is not None and not input.by_hand:
             raise LockLost(f"the record has an outcome now: {record.outcome.value}")
         _target_of(record)
-        chain = await self._chain(record)
+        chain = await self._run_state(record)
         if chain is Chain.CLOSED or (chain is Chain.UNKNOWN and input.by_hand):
             return
         raise LockLost(f"run {record.first_run_id} of {record.workflow_id} is not closed: {chain.value}")
 
-    def _for_this_run(self, record: Record, input: TakeOverInput) -> Record:
-        """Return the record with this run as its holder; what was done and what has to be restored stays in it."""
+    def _assign_to_this_run(self, record: Record, input: TakeOverInput) -> Record:
+        """Return the record with this run as its holder. The progress, the target and the backup are kept."""
         now, identity, fence = datetime.now(UTC), self._tools.temporal, input.fence
         taken = f"taken over by hand: {input.by_hand}" if input.by_hand else ""
         return record.model_copy(
@@ -221,13 +227,13 @@ class JanitorActivities:
         )
 
     async def _backup_in_the_budget(self, target: ReplacementTarget) -> Backup:
-        """Return the backup that a temporary budget has; a record that was deleted and created again has none."""
+        """Return the backup stored on the temporary PodDisruptionBudget, for a re-created record that has no backup."""
         return backup_of(await self._tools.cluster.get(PDB, target.pdb, target.user_cluster), None)
 
 
 def _target_of(record: Record) -> ReplacementTarget:
     if record.target is None:
-        raise LockLost(f"the record is of an older release, and lacks the plan: {BY_HAND}")
+        raise LockLost(f"the record was written by an older release, and lacks the plan: {BY_HAND}")
     return record.target
 
 

@@ -1,7 +1,7 @@
-"""Notifications: each receiver that the worker's settings name gets each notice once.
+"""Sends each notice once to each receiver in the worker's settings.
 
-The heartbeat has the receivers that are done with it, so that a retry leaves them out. Addresses and keys stay in the
-worker's settings, and in no history.
+The activity's heartbeat lists the receivers that are done, so that a retry skips them. Addresses and keys stay in the
+worker's settings, and never enter a workflow history.
 """
 
 from temporalio import activity
@@ -13,9 +13,9 @@ from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.step import HOUR, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
-TAKEN = "told: "  # never changed: the next attempt may run in another release
+TAKEN = "told: "  # a stable heartbeat format: the next attempt may run in another release
 GIVEN_UP = " gave up: "
-# The receiver does not understand the notice, or is gone: a repetition would get the same response.
+# The receiver rejects the notice, or no longer exists: a retry would get the same response.
 FINAL = tuple(f"HTTP status {status}" for status in (400, 404, 405, 410, 413, 415, 422))
 
 
@@ -27,13 +27,13 @@ class NotificationActivities:
 
     @step(attempt=30, total=HOUR, waits=True)
     async def send_notification(self, input: NoticeInput) -> StepResult:
-        """Send the notice to every receiver; fails, to be retried, if one of them may still take it."""
+        """Send the notice to every receiver. Fails, and is retried, if a receiver had a temporary error."""
         if self._tools.messenger is None:
             return StepResult(note="nobody to notify: no receiver is set up")
         done = _done_before()
-        if done:  # so that this attempt's own heartbeats have them, too
+        if done:  # repeated, so that the next attempt sees these receivers too
             report_progress(TAKEN + ", ".join(done))
-        notice = await self._with_who_asked(input.notice)
+        notice = await self._with_requester(input.notice)
         delivery = await self._tools.messenger.send(
             notice, but=[each.partition(GIVEN_UP)[0] for each in done]
         )
@@ -46,8 +46,8 @@ class NotificationActivities:
             raise ApplicationError("; ".join(f"{name}: {why}" for name, why in again.items()))
         return StepResult(note=_note(done))
 
-    async def _with_who_asked(self, notice: Notice) -> Notice:
-        """The run does not know it if its request names nobody, nor does the one that restores what it left."""
+    async def _with_requester(self, notice: Notice) -> Notice:
+        """Fill in the requester from Temporal. It is missing if the request names nobody, and in a janitor's notice."""
         if notice.requested_by:
             return notice
         by = await self._tools.runs.requested_by(notice.workflow_id, notice.run_id)
@@ -55,7 +55,7 @@ class NotificationActivities:
 
 
 def _done_before() -> list[str]:
-    """Return the receivers that earlier attempts have reached or given up, from their last heartbeat."""
+    """Return the receivers that earlier attempts reached or gave up on, from the last heartbeat."""
     for detail in activity.info().heartbeat_details:
         if isinstance(detail, str) and detail.startswith(TAKEN):
             return [name for name in detail.removeprefix(TAKEN).split(", ") if name]

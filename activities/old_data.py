@@ -1,4 +1,4 @@
-"""The last change of a replacement whose cause was unknown: delete the old data, which the wipe has kept."""
+"""Deletes the old etcd data at the end of a replacement. The wipe keeps that data if the failure's cause is unknown."""
 
 from temporalio import activity
 
@@ -33,28 +33,31 @@ class OldDataActivities:
 
     @step(attempt=240, total=MONTH, waits=True)
     async def delete_old_data(self, input: StepInput) -> LeftInPlace:
-        """Delete the directory that is named after the removed member; nothing else uses that name.
+        """Delete the directory with the old data.
 
-        The replacement has succeeded by now, so data that cannot be deleted is reported as left, and holds nothing.
+        Idempotent: the directory is named after the removed member's id, so nothing else uses that name, and a missing
+        directory counts as deleted.
+
+        The replacement has succeeded by now. So a failure is reported as a leftover, and does not put the run on hold.
         """
         target = input.target
         if activity.info().attempt > ATTEMPTS:
-            return _left(target, f"{ATTEMPTS} attempts to delete it did not end")
+            return _leftover(target, f"{ATTEMPTS} attempts to delete it did not finish")
         async with fenced(self._tools, input, changes=False) as attempt:
             await attempt.check_before_change()
             attempt.settled()
             try:
                 answer = await self._delete(target)
             except ReplacementError as error:
-                return _left(target, str(error))
+                return _leftover(target, str(error))
         if answer.exit_code == NOT_FOUND:
             return LeftInPlace(note=f"there is no {old_data_on_volume(target)}")
         if answer.exit_code != 0:
-            return _left(target, why_not_wiped(answer))
+            return _leftover(target, why_not_wiped(answer))
         return LeftInPlace(note=f"{old_data_on_volume(target)} is deleted")
 
     async def _delete(self, target: ReplacementTarget) -> CommandResult:
-        """Use the new member's container if it has a shell and sees the directory, and otherwise a second Pod."""
+        """Delete the data from the new member's container or, if that fails, from a second Pod on the same node."""
         cluster, settings = self._tools.cluster, self._tools.settings
         pod = await cluster.get(POD, target.replica, target.user_cluster)
         if pod is None or not pod["spec"].get("nodeName"):
@@ -73,7 +76,7 @@ class OldDataActivities:
             return await self._execute(second, CONTAINER, old_data_directory(target))
 
     async def _delete_in_member(self, target: ReplacementTarget, pod: Object) -> CommandResult | None:
-        """Return None if the container has no shell, or its data directory is not named in the pod itself."""
+        """Return None if the container has no shell, or if the pod's spec does not name the data directory."""
         try:
             directory = old_data_directory(target, data_directory_in_container(pod, target.container))
             return await self._execute(pod, target.container, directory)
@@ -91,6 +94,6 @@ class OldDataActivities:
         )
 
 
-def _left(target: ReplacementTarget, why: str) -> LeftInPlace:
+def _leftover(target: ReplacementTarget, why: str) -> LeftInPlace:
     left = f"the old data stays in {old_data_on_volume(target)}, and is no longer needed: {why}"
     return LeftInPlace(note=left, left=[left])

@@ -1,7 +1,7 @@
-"""Before anything changes: all checks are made and reported together, and every identity is pinned.
+"""The preflight: runs all checks before any change, and determines the target (the objects to touch, by UID).
 
-A refusal is data (name, evidence, way out). All refusals are collected before any is shown, so that a person can fix
-them in one go (docs/contract.md, Order, 1).
+A refusal is data: a name, the evidence and a remedy. All refusals are collected before any is shown, so that a person
+can fix them together (docs/contract.md, Order, 1).
 """
 
 from dataclasses import replace
@@ -37,14 +37,17 @@ from replace_etcd.toolbox import Toolbox
 
 
 class PreflightActivities:
-    """The step that changes nothing: it creates only the trial Pod, and deletes that Pod again."""
+    """The preflight step. Its only change to the cluster is a trial Pod, which it deletes again."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
     @step(attempt=90, total=600, interruptible=True)
     async def preflight(self, request: ReplacementRequest) -> PreflightResult:
-        """Run every check; the plan has pins only if nothing refuses."""
+        """Run every check, and return the plan. The plan has a target only if no check refuses.
+
+        Idempotent: each attempt first deletes a trial Pod that an earlier attempt has left.
+        """
         findings = Findings()
         info = activity.info()
         state = PreflightState(
@@ -59,7 +62,7 @@ class PreflightActivities:
         target = None
         if findings.may_go_on:  # the other checks run while the failed member is watched
             _, target = await gather(run_checks(state, check_silence), _check_the_rest(state))
-        else:  # a missing right may be the reason
+        else:  # a missing permission may be the cause of the refusal
             await run_checks(state, check_rights)
         if findings.refused and state.cause is Cause.VOLUME_FULL:
             await name_files_of_full_volume(state)
@@ -68,7 +71,7 @@ class PreflightActivities:
 
 
 async def _check_the_rest(state: PreflightState) -> ReplacementTarget | None:
-    """Return the pins, unless a check has refused before the Pods of the run could be tried."""
+    """Run the remaining checks, and return the target; None if a check refuses before the Pods can be tried."""
     others = (
         check_rights,
         check_survivors,

@@ -1,7 +1,6 @@
-"""The record of the replacement: claimed before the first change, deleted at the end.
+"""Creates, closes and deletes the record: the ConfigMap that locks an etcd cluster for one replacement.
 
-`claim_replacement_record` can be repeated because the record names its run; `delete_replacement_record` and
-`close_replacement_record` because they are fenced.
+The record is claimed before the first change. It is deleted at the end, or closed if the replacement is incomplete.
 """
 
 from datetime import UTC, datetime
@@ -33,9 +32,10 @@ class RecordActivities:
 
     @step(attempt=60, total=400, undo=("delete_replacement_record",))
     async def claim_replacement_record(self, input: StepInput) -> StepResult:
-        """Create the record, take over the one of a run that the plan names, or find that it is this run's.
+        """Create the record, or take it over from an earlier run that this run resumes.
 
-        `LockLost`, without any change, if another replacement has it.
+        Idempotent: the record names its run, so a retry recognises its own record. Raises `LockLost`, without any
+        change, if another replacement holds the record.
         """
         manifest = new_record(self._tools, input)
         try:
@@ -49,7 +49,10 @@ class RecordActivities:
 
     @step(attempt=90, priority=FIRST)
     async def close_replacement_record(self, input: ClosingInput) -> StepResult:
-        """Write how the replacement ended and why; the record stays for the run that continues it, and is released."""
+        """Write the outcome and its reason into the record, and release the record for a run that resumes it.
+
+        Idempotent: a retry writes the same values, and the fence rejects a stale attempt.
+        """
         async with fenced(self._tools, input) as attempt:
             await attempt.check_before_change()
             config_map, record = await self._read(input)
@@ -63,9 +66,12 @@ class RecordActivities:
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
     async def delete_replacement_record(self, input: StepInput) -> StepResult:
-        """Delete the record, in the version that nobody holds: no attempt of this run can still act.
+        """Delete the record, once no earlier attempt of this run can change anything.
 
-        The copy of a ConfigMap goes before it, now that no pod starts with it any more.
+        Idempotent: a missing record counts as deleted, and the deletion is conditional on UID and resourceVersion.
+
+        If the replacement has made a copy of etcd's ConfigMap, the copy is deleted first: no pod starts with it any
+        more.
         """
         must_know_earlier_changes(input)
         attempt = Attempt(self._tools, input)

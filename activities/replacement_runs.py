@@ -1,6 +1,7 @@
-"""What `ReplaceFailedReplicas` asks Temporal about the replacements that it has started, or that others have.
+"""Lets `ReplaceFailedReplicas` find and wait for replacements that are not its child workflows. Read-only.
 
-A run that continues another one with a new history gets no word from the children of that one, so it asks.
+These are replacements that somebody else has started, and the children of the workflow's own earlier runs: after
+continue-as-new, Temporal no longer reports their results to the workflow.
 """
 
 import asyncio
@@ -48,9 +49,10 @@ class ReplacementRunActivities:
 
     @step(attempt=2 * TURN_SECONDS, waits=True)
     async def wait_for_replacement(self, question: RunReference) -> ReplacementEnded:
-        """Wait until a replacement has ended, however long people take to answer it.
+        """Wait until a replacement has ended, which may take as long as its approval or hold.
 
-        `NotYet` after a while, so that others get the worker's slot: the replacement itself may need one to end.
+        Raises `NotYet` after `TURN_SECONDS`, to free the worker's activity slot until the retry: the replacement itself
+        may need that slot to finish.
         """
         run = replacements.handle(self._client, question.workflow_id, question.run_id)
         try:

@@ -1,7 +1,7 @@
-"""The one request of a run to its own Temporal: to be ended as cancelled.
+"""Lets a workflow run ask Temporal for its own cancellation.
 
-A workflow cannot cancel itself (the server answers "not found"), and a run that was stopped by the update `abort` would
-otherwise count as failed.
+A workflow cannot cancel itself directly (the server answers "not found"). Without this step, a run that was stopped by
+the update `abort` would be listed as failed instead of cancelled.
 """
 
 from replace_etcd.models.steps import RunReference, StepResult
@@ -17,6 +17,6 @@ class RunActivities:
 
     @step(attempt=30, priority=FIRST)
     async def request_cancellation(self, question: RunReference) -> StepResult:
-        """Request the cancellation of this run; a second request changes nothing."""
+        """Request the cancellation of this run. Idempotent: Temporal ignores a second request."""
         await self._tools.runs.cancel(question.workflow_id, question.run_id)
         return StepResult()

@@ -1,8 +1,8 @@
-"""The snapshot: a copy of the data, kept outside of the cluster before the member is removed.
+"""Takes a snapshot of a survivor, and stores it outside the cluster before the member is removed.
 
-After the removal the cluster tolerates no further failure until the new member is a voter. If a survivor fails then,
-the user cluster is restored from this file. A setting says where it is kept; if it is set, a member is removed only
-after a snapshot with a valid checksum (docs/contract.md, Order, 6).
+After the removal the cluster tolerates no further failure until the new member is a voter. If a survivor fails in that
+time, the user cluster is restored from this file. If REPLACE_ETCD_SNAPSHOT_DIR is set, a member is removed only after a
+snapshot with a valid checksum (docs/contract.md, Order, 6).
 """
 
 import asyncio
@@ -48,7 +48,7 @@ __all__ = ["SnapshotActivities", "worker_side"]
 ATTEMPTS = 5
 RUN_CHARACTERS = 8
 REPORT_EVERY = 4 * 2**20
-NOWHERE = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so there is nowhere to keep a snapshot"
+NO_DIRECTORY = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so there is nowhere to keep a snapshot"
 
 
 class SnapshotActivities:
@@ -61,16 +61,18 @@ class SnapshotActivities:
 
     @step(attempt=2 * HOUR, total=4 * HOUR, waits=True, interruptible=True)
     async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
-        """Take a survivor's snapshot through the utility Pod, and keep it on this worker, if a directory is set for it.
+        """Copy a survivor's snapshot through the utility Pod to this worker; skipped without a snapshot directory.
 
-        Every attempt starts from the beginning, with a file of its own. The step changes nothing in the cluster, so the
-        next attempt waits neither for the end of its commands nor for a lease.
+        Idempotent: every attempt starts from the beginning, with its own file. The step changes nothing in the cluster,
+        so a retry does not wait for the commands or the lease of an earlier attempt.
         """
         directory = self._tools.settings.snapshot_dir
         if directory is None and input.required:
-            raise SnapshotRefused(f"{NOWHERE}, and require_snapshot asks for one: set it, then start again")
+            raise SnapshotRefused(
+                f"{NO_DIRECTORY}, and require_snapshot asks for one: set it, then start again"
+            )
         if directory is None:
-            return SnapshotTaken(note=f"skipped: {NOWHERE}")
+            return SnapshotTaken(note=f"skipped: {NO_DIRECTORY}")
         async with (
             fenced(self._tools, input, changes=False) as attempt,
             self._turn(directory, attempt) as transfer,
@@ -128,7 +130,7 @@ class SnapshotActivities:
         return survivor
 
     async def _choose(self, input: SnapshotInput) -> tuple[Survivor, int]:
-        """Choose a follower if possible, since the leader has more load, and another survivor at every attempt."""
+        """Return a survivor and its database size. Followers come before the busier leader; retries rotate."""
         target = input.target
         usable = [survivor for survivor in target.survivors if survivor.client_urls]
         if not usable:
@@ -171,7 +173,7 @@ class SnapshotActivities:
 
 
 async def _receive(source: SnapshotInPod, destination: SnapshotOnWorker, pod: str, size: int) -> None:
-    """Receive the file; each chunk is on the disk before the next one is read."""
+    """Receive the file. Each chunk is written before the next chunk is read."""
 
     async def take(chunk: bytes) -> None:
         before = destination.checksum.size // REPORT_EVERY
@@ -221,7 +223,7 @@ def _description(
 
 @contextmanager
 def _directory_errors() -> Iterator[None]:
-    """Turn errors of the worker's own disk into `SnapshotRefused`: another attempt would fail as well."""
+    """Turn errors of the worker's own disk into `SnapshotRefused`, since a retry would fail too."""
     try:
         yield
     except OSError as error:
@@ -230,7 +232,7 @@ def _directory_errors() -> Iterator[None]:
 
 @contextmanager
 def _refused_after_last_attempt() -> Iterator[None]:
-    """Let a bad snapshot be retried, since one survivor or one transfer may be the cause; the last one is a refusal."""
+    """Retry a failed snapshot, since one survivor or one transfer may be at fault; refuse after `ATTEMPTS`."""
     try:
         yield
     except (CommandFailed, SnapshotDamaged) as error:

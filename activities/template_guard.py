@@ -1,6 +1,6 @@
-"""What a replacement does while it is on hold: it says why, and guards the edit of the StatefulSet.
+"""The steps of a replacement that is on hold: record the reason, and guard the edit of the StatefulSet.
 
-`replace_etcd.record.template_guard` has the reasons.
+`replace_etcd.record.template_guard` explains why the edit must not be reverted while a member is missing.
 """
 
 from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, read_stateful_set
@@ -20,16 +20,19 @@ class GuardActivities:
 
     @step(attempt=90, total=400, priority=FIRST)
     async def note_hold(self, input: HoldInput) -> StepResult:
-        """Write into the record why the replacement is on hold."""
+        """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
             await attempt.write_down(reason=input.reason)
         return StepResult()
 
     @step(attempt=600, limit="hold", waits=True)
     async def stand_guard(self, input: StepInput) -> StepResult:
-        """Restore the edit whenever somebody reverts it, until this is cancelled; only after a removal.
+        """Apply the edit of the StatefulSet again whenever somebody reverts it, until the step is cancelled.
 
-        Once the new member is a voter, the flag is restored, and then the strategy; both stay so.
+        Idempotent: the StatefulSet is patched only while it differs from the edit.
+
+        There is nothing to guard before the member is removed. Once the new member is a voter, the replacement restores
+        the flag and then the update strategy, and the guard does not undo either.
         """
         async with fenced(self._tools, input) as attempt:
             if attempt.namespace_is_gone:

@@ -1,8 +1,8 @@
-"""Steps 6 and 8 of the runbook: the utility Pod, which mounts the volume of the failed member.
+"""Steps 6 and 8 of the runbook: create and delete the utility Pod, which mounts the failed member's volume.
 
-It is created before the eviction, while a rollback is possible: it keeps a movable volume on the node, and shows in
-time a bad image, a missing Secret, or a volume that cannot attach. It ends within a second; the vendor's Pod ignores
-SIGTERM, so that its deletion takes 32 s.
+The Pod is created before the eviction, while a rollback is still possible. It keeps a movable volume on the node, and
+it reveals a bad image, a missing Secret or a volume that cannot attach early enough. It terminates within a second,
+unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 """
 
 from replace_etcd.cluster import NODE, POD, Object
@@ -41,18 +41,20 @@ class UtilityPodActivities:
 
     @step(attempt=150, total=400, waits=True, interruptible=True, undo=("delete_utility_pod",))
     async def create_utility_pod(self, input: StepInput) -> UtilityPodReady:
-        """Create the Pod, or adopt this run's own after a retry; wait until it is Ready, then try the wipe.
+        """Create the utility Pod, wait until it is Ready, and check that the wipe would succeed.
+
+        Idempotent: the Pod has a fixed name and this run's label, so a retry adopts the existing Pod.
 
         The result has the inode of `member/`, which the wipe checks if the image has no `flock`.
         """
         target = input.target
         name = self.name(target)
         async with fenced(self._tools, input, defer=True) as attempt:
-            # One that has come since the preflight is a conflict, and the next attempt reads it.
+            # If a Pod has appeared since the preflight, the creation conflicts, and the next attempt reads that Pod.
             expects_none = attempt.is_deferred and not target.stray_utility_uid
             pod = None if expects_none else await self._tools.cluster.get(POD, name, target.user_cluster)
             if pod is not None and self._is_left_over(pod, input):
-                # Somebody has confirmed that the node is off whose volume is left: a Pod there would never end.
+                # A volume is left behind only on a node that is confirmed off, where a graceful deletion never ends.
                 await self._delete(attempt, pod, grace=0 if target.volume_to_leave else 1)
                 pod = None
             if pod is not None:
@@ -63,7 +65,7 @@ class UtilityPodActivities:
                 manifest = utility_pod(target, self._tools.settings, run, generation, credentials)
                 await attempt.check_before_change()
                 pod = await self._tools.cluster.create(POD, manifest, target.user_cluster)
-                attempt.settled()  # nothing changes while it starts, which may take long
+                attempt.settled()  # no change is in flight during the Pod's start, which may take long
             uid = pod["metadata"]["uid"]
             report_progress(f"waiting until pod {name} is Ready")
             await self._wait_until_ready(pod)
@@ -80,16 +82,19 @@ class UtilityPodActivities:
 
     @step(attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
     async def delete_utility_pod(self, input: StepInput) -> LeftInPlace:
-        """Delete this run's utility Pod, and wait until it is gone: only then may the member start on its volume.
+        """Delete this run's utility Pod, and wait until it is gone, so that the member can start on the volume.
 
-        In a rollback the volume is unchanged, so a Pod on a dead node is left to end when the node returns.
+        Idempotent: the Pod is deleted by UID, and a missing Pod counts as deleted.
+
+        A rollback has not changed the volume, so it does not wait for a Pod on a dead node: that Pod terminates when
+        the node returns.
         """
         target = input.target
         name = self.name(target)
         async with fenced(self._tools, input, defer=True) as attempt:
             pod = await self._tools.cluster.get(POD, name, target.user_cluster)
             if pod is None:
-                return LeftInPlace(note="it was gone already")
+                return LeftInPlace(note="the utility Pod was gone already")
             if not _is_ours(pod, input) and not self._is_left_over(pod, input):
                 return LeftInPlace(note=f"nothing to do: pod {name} belongs to somebody else")
             try:
@@ -102,9 +107,11 @@ class UtilityPodActivities:
         return LeftInPlace()
 
     async def _credentials(self, target: ReplacementTarget) -> list[Object]:
-        """Read them from a survivor's pod: a password may be in plain text there, and must not get into a history.
+        """Return etcdctl's credentials for the utility Pod.
 
-        Those of the client Pod come first: etcd would take the user that logs in for its certificate's.
+        They are read from a survivor's pod at this point, because a password may be in plain text there and must not
+        enter a workflow history. The client Secret takes precedence: etcd would prefer a user who logs in to the user
+        of the certificate.
         """
         if target.client_secret:
             return credentials_of_client(target)
@@ -113,7 +120,7 @@ class UtilityPodActivities:
         return [each for one in containers if one["name"] == target.container for each in credentials_of(one)]
 
     async def _must_administer_etcd(self, target: ReplacementTarget) -> None:
-        """Try the client Pod while there is a way back; `PreconditionFailed` if its Secret is not root's."""
+        """Test the client Pod while a rollback is possible; `PreconditionFailed` if its Secret lacks root access."""
         report_progress(f"trying to administer etcd with Secret {target.client_secret}")
         answer = await self._etcd.run(target, target.survivors[0].pod, ["user", "list"])
         try:
@@ -125,7 +132,7 @@ class UtilityPodActivities:
             raise PreconditionFailed(why) from error
 
     async def _wait_until_ready(self, pod: Object) -> None:
-        """Wait for it; `NotYet` says what keeps its container from starting, such as an image that cannot be pulled."""
+        """Wait until the Pod is Ready; `NotYet` names the obstacle, such as an image that cannot be pulled."""
         name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
         try:
             await self._tools.cluster.wait_for(
@@ -140,7 +147,7 @@ class UtilityPodActivities:
         return node is None or node_is_ready(node)
 
     def name(self, target: ReplacementTarget) -> str:
-        """Return the vendor's name: the prefix and the member's ordinal."""
+        """Return the Pod's name as in the vendor's runbook: a prefix and the replica's ordinal."""
         return utility_pod_name(target, self._tools.settings)
 
     async def _delete(self, attempt: Attempt, pod: Object, *, grace: int = 1) -> None:
@@ -158,7 +165,7 @@ class UtilityPodActivities:
         )
 
     def _is_left_over(self, pod: Object, input: StepInput) -> bool:
-        """Whether an earlier run, which this one continues, or a person with the runbook has left it."""
+        """Whether the Pod was left by an earlier run that this run resumes, or by a person following the runbook."""
         run = (pod["metadata"].get("labels") or {}).get(RUN_LABEL)
         left_by_run = run != input.fence.first_run_id and run in input.fence.previous_run_ids
         return left_by_run or pod["metadata"]["uid"] == input.target.stray_utility_uid
@@ -173,7 +180,7 @@ class UtilityPodActivities:
             raise PreconditionFailed(f"pod {name} does not mount {input.target.claim}")
 
     async def _try_volume(self, input: StepInput, pod: Object) -> VolumeTrial:
-        """Fail if the wipe would fail, or leave too little room; no retry repairs either."""
+        """Check the volume, and fail without a retry if the wipe would fail or would leave too little free space."""
         target = input.target
         trial = await try_volume(self._tools.cluster, target, pod, input.fence.first_run_id)
         if target.volume_to_leave:  # the Pod has an emptyDir instead, so only its tools matter
@@ -188,6 +195,6 @@ def _refuses(check: Check) -> bool:
 
 
 def _is_ours(pod: Object, input: StepInput) -> bool:
-    """Whether this run, or one that it continues, has created the Pod."""
+    """Whether the Pod was created by this run, or by an earlier run that this run resumes."""
     run = (pod["metadata"].get("labels") or {}).get(RUN_LABEL)
     return run is not None and run in (input.fence.first_run_id, *input.fence.previous_run_ids)

@@ -1,4 +1,4 @@
-"""Verifies at the end what a replacement promises, asked of the admin cluster and of etcd itself."""
+"""The final verification of a replacement, against both the admin cluster and etcd."""
 
 from temporalio import activity
 
@@ -28,7 +28,7 @@ HASH_ATTEMPTS = 4
 
 
 class VerificationActivities:
-    """The step that verifies; read-only."""
+    """The step that verifies the result. It changes nothing but the record."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -36,49 +36,53 @@ class VerificationActivities:
 
     @step(attempt=90, total=900)
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
-        """`NotYet`, with everything that does not hold, until all of it holds.
+        """Verify that etcd is healthy with the new member, and that the temporary changes are undone.
 
-        It changes nothing, and takes the record all the same, whose instructions for people are those of the phase.
-        `NewMemberDiffers` if only the new member has another hash: clients read from it, so people are told at once.
+        Raises `NotYet` with every unmet condition. Raises `NewMemberDiffers` if only the new member has a different
+        hash: clients read from that member, so people must be notified at once.
+
+        The step takes the record although it changes nothing else, so that the record's instructions match this phase.
         """
         target = input.target
         survivors = pods_of_survivors(target)
         async with fenced(self._tools, input, changes=False):
             health, objects = await gather(
                 read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors),
-                self._objects(target),
+                self._object_problems(target),
             )
         if activity.info().attempt >= HASH_ATTEMPTS:
             await must_have_data_of_survivors(self._survivors, target, health)
-        if wrong := [*what_is_not_healthy(health, target, input.new_member_id), *objects]:
-            raise NotYet("; ".join(wrong))
+        if problems := [*what_is_not_healthy(health, target, input.new_member_id), *objects]:
+            raise NotYet("; ".join(problems))
         return MembersSeen(
             members=health.members or [],
             note=f"{target.voters} started voters, equal hashkv, nothing left behind",
         )
 
-    async def _objects(self, target: ReplacementTarget) -> list[str]:
-        wrong = []
+    async def _object_problems(self, target: ReplacementTarget) -> list[str]:
+        problems = []
         stateful_set = await read_stateful_set(self._tools, target)
         if flag_of(stateful_set, target) != target.flag.original:
-            wrong.append(f"the flag of the template is {flag_of(stateful_set, target)!r}")
+            problems.append(f"the flag of the template is {flag_of(stateful_set, target)!r}")
         pods = await self._tools.cluster.find(POD, target.user_cluster)
         for pod in owned_pods(pods, stateful_set):
             if flag_in_pod(pod, target) != flag_of(stateful_set, target):
-                wrong.append(f"pod {pod['metadata']['name']} carries {flag_in_pod(pod, target)!r}")
+                problems.append(
+                    f"pod {pod['metadata']['name']} still has the flag {flag_in_pod(pod, target)!r}"
+                )
         utility = utility_pod_name(target, self._tools.settings)
         if any(pod["metadata"]["name"] == utility for pod in pods):
-            wrong.append("the utility Pod is still there")
+            problems.append("the utility Pod is still there")
         node = await self._tools.cluster.get(NODE, target.node)
         if node is not None and HOLDER_PREFIX + target.user_cluster in cordon_holders(node):
-            wrong.append(f"node {target.node} is still cordoned for {target.user_cluster}")
-        return wrong
+            problems.append(f"node {target.node} is still cordoned for {target.user_cluster}")
+        return problems
 
 
 async def must_have_data_of_survivors(
     etcd: Survivors, target: ReplacementTarget, health: ClusterHealth
 ) -> None:
-    """`NewMemberDiffers`, with the way to replace it once more, if the survivors agree and the new member does not."""
+    """Raise `NewMemberDiffers`, with the command that removes the new member, if only its hash differs."""
     survivors = pods_of_survivors(target)
     if not health.difference or len(survivors) < 2 or await hash_difference(etcd, target, survivors):
         return
@@ -95,27 +99,27 @@ async def must_have_data_of_survivors(
 
 
 def what_is_not_healthy(health: ClusterHealth, target: ReplacementTarget, new_id: str) -> list[str]:
-    """Everything that the members say, or do not say, against a finished replacement."""
-    wrong = [f"{pod} does not answer: {answer.words}" for pod, answer in health.silent.items()]
-    wrong += [f"{pod} reports {', '.join(s.errors)}" for pod, s in health.statuses.items() if s.errors]
+    """Return every problem in the members' answers that contradicts a finished replacement."""
+    problems = [f"{pod} does not answer: {answer.words}" for pod, answer in health.silent.items()]
+    problems += [f"{pod} reports {', '.join(s.errors)}" for pod, s in health.statuses.items() if s.errors]
     if health.statuses and health.leader is None:
-        wrong.append(f"the members do not agree on a leader: they follow {health.followed}")
+        problems.append(f"the members do not agree on a leader: they follow {health.followed}")
     if health.alarms:
-        wrong.append(f"alarms: {', '.join(str(alarm) for alarm in health.alarms)}")
+        problems.append(f"alarms: {', '.join(str(alarm) for alarm in health.alarms)}")
     if health.difference:
-        wrong.append(health.difference)
+        problems.append(health.difference)
     if health.members is not None:
-        wrong += _what_is_not_listed(health.members, target, new_id)
-    return [*wrong, *health.unanswered]
+        problems += _membership_problems(health.members, target, new_id)
+    return [*problems, *health.unanswered]
 
 
-def _what_is_not_listed(members: list[Member], target: ReplacementTarget, new_id: str) -> list[str]:
+def _membership_problems(members: list[Member], target: ReplacementTarget, new_id: str) -> list[str]:
     voters = [member for member in members if member.started and not member.learner]
-    wrong = []
+    problems = []
     if len(voters) != target.voters or len(members) != target.voters:
-        wrong.append(f"{len(voters)} started voters of {len(members)} members, not {target.voters}")
+        problems.append(f"{len(voters)} started voters of {len(members)} members, not {target.voters}")
     if any(member.id == target.member_id for member in members):
-        wrong.append(f"the removed member {target.member_id} is listed")
+        problems.append(f"the removed member {target.member_id} is listed")
     if not any(member.id == new_id for member in members):
-        wrong.append(f"the new member {new_id} is not listed")
-    return wrong
+        problems.append(f"the new member {new_id} is not listed")
+    return problems

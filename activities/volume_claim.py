@@ -1,8 +1,8 @@
-"""Lets a replica leave its volume on a dead node, and start elsewhere on a new one.
+"""Moves a replica to a new volume on another node, and leaves its old volume on the dead node.
 
-Only after its member is removed: one that is still listed would rejoin on the empty volume, without the votes that it
-gave. Once the claim is deleted, the StatefulSet's controller creates it again together with the pod. The old volume is
-kept, and nothing uses it again: Kubernetes binds no claim to a volume that was released and retained
+This is safe only after the member is removed: a listed member would rejoin on the empty volume, and would have
+forgotten its votes. Once the claim is deleted, the StatefulSet controller creates a new claim together with the pod.
+The old volume is kept but never reused, since Kubernetes binds no claim to a retained volume that was released
 (https://kubernetes.io/docs/concepts/storage/persistent-volumes/#retain).
 """
 
@@ -25,7 +25,7 @@ POLICY = "persistentVolumeReclaimPolicy"
 
 
 class VolumeClaimActivities:
-    """The step that acts on the claim of a volume that is left."""
+    """The step that releases the PersistentVolumeClaim of a volume on a dead node."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -33,9 +33,10 @@ class VolumeClaimActivities:
 
     @step(attempt=120, total=1800, waits=True)
     async def release_volume_claim(self, input: StepInput) -> LeftInPlace:
-        """Keep the volume, delete its claim by uid, and wait until the new pod has a node; done if it has one.
+        """Retain the old volume, delete its claim, and wait until the new pod is scheduled.
 
-        `PreconditionFailed` if a member with this name or peer URL is still listed.
+        Idempotent: the claim is deleted by UID, so a retry keeps the new claim, and a pod that is scheduled with it.
+        Raises `PreconditionFailed` if a member with this name or peer URL is still listed.
         """
         target = input.target
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
@@ -55,7 +56,7 @@ class VolumeClaimActivities:
         return LeftInPlace(note=f"{target.replica} is on {node} now, with a new volume", left=[left])
 
     async def _keep_volume(self, attempt: Attempt, target: ReplacementTarget) -> None:
-        """Set the reclaim policy to Retain, and note what it was; the volume must say so before its claim goes."""
+        """Set the volume's reclaim policy to Retain, so that it outlives its claim; annotate the original policy."""
         name = target.volume_to_leave
 
         def decide(found: Object | None) -> Patch:
@@ -78,12 +79,14 @@ class VolumeClaimActivities:
         await guarded_patch(self._tools, attempt, VOLUME, name, None, change=decide)
         volume = await self._tools.cluster.get(VOLUME, name)
         if volume is not None and volume["spec"][POLICY] != RETAIN:
-            raise NotYet(f"somebody sets the reclaim policy of PersistentVolume {name} back: its claim stays")
+            raise NotYet(
+                f"somebody reverted the reclaim policy of PersistentVolume {name}, so its claim was not deleted"
+            )
 
     async def _delete_pod(self, attempt: Attempt, target: ReplacementTarget, *, has_old_claim: bool) -> None:
-        """Delete a pod that was made for the old claim, or that waits: its successor comes with a claim.
+        """Delete the pod if it uses the old claim or is unscheduled, so that it is re-created with a new claim.
 
-        Older controllers create no claim for a pod that exists.
+        Older StatefulSet controllers create no claim for an existing pod.
         """
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is not None and (has_old_claim or not pod["spec"].get("nodeName")):
@@ -92,7 +95,7 @@ class VolumeClaimActivities:
             await self._tools.cluster.delete(POD, target.replica, target.user_cluster, uid=uid)
 
     async def _wait_for_node(self, target: ReplacementTarget) -> str:
-        """Return the new pod's node; `NotYet` says in the scheduler's words why it has none."""
+        """Return the new pod's node; `NotYet`, with the scheduler's message, if the pod is not scheduled in time."""
         report_progress(f"waiting until the new pod {target.replica} has a node")
         seen: Object = {}
 

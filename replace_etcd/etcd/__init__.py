@@ -1,1 +1,1 @@
-"""Commands for etcd, the arithmetic of its membership, and the one reading of a cluster's health."""
+"""Everything about etcd itself: running `etcdctl`, reading a cluster's health, quorum, and membership changes."""

@@ -1,7 +1,7 @@
-"""Several `etcdctl` commands in one exec, which costs more than the answer of etcd does; pure.
+"""Combines several `etcdctl` commands into one exec, since an exec costs more than etcd's answer. No I/O here.
 
-They run one after the other, since several that started at once were seen to delay writes. After one that fails the
-others are not asked: each could cost its whole time limit.
+The commands run in sequence, because several `etcdctl` processes that start at once delay etcd's writes. The batch
+stops at the first failure, because each further command could take its whole timeout.
 """
 
 import re
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from replace_etcd.cluster import CommandResult
 
 END = "end of answer"
-ASK_EACH = rf"""
+RUN_EACH = rf"""
 for question; do
   eval "$question"
   code=$?
@@ -22,14 +22,14 @@ done
 """
 
 
-def in_one_command(questions: Sequence[list[str]]) -> list[str]:
-    """Return the command of a shell that asks all of them."""
-    return ["sh", "-c", ASK_EACH, "sh", *map(shlex.join, questions)]
+def in_one_command(commands: Sequence[list[str]]) -> list[str]:
+    """Return a shell command that runs all the given commands, and marks the end of each output."""
+    return ["sh", "-c", RUN_EACH, "sh", *map(shlex.join, commands)]
 
 
-def answers_in(said: CommandResult) -> list[CommandResult]:
-    """Return the answers to the questions that were asked, in their order; none if there is no shell."""
-    outputs = re.split(rf"\n{END} (\d+)\n", said.stdout)
-    errors = said.stderr.split(f"\n{END}\n")
+def split_results(result: CommandResult) -> list[CommandResult]:
+    """Split a batch's output into one result for each command that ran; empty if the image has no shell."""
+    outputs = re.split(rf"\n{END} (\d+)\n", result.stdout)
+    errors = result.stderr.split(f"\n{END}\n")
     parts = zip(outputs[:-1:2], errors[:-1], outputs[1::2], strict=False)
     return [CommandResult(output, error, int(code)) for output, error, code in parts]

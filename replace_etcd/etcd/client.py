@@ -17,7 +17,7 @@ from replace_etcd.errors import (
     OutcomeUnknown,
     ReplacementError,
 )
-from replace_etcd.etcd.batch import answers_in, in_one_command
+from replace_etcd.etcd.batch import in_one_command, split_results
 from replace_etcd.etcd.client_pod import ClientPod, needs_client_pod
 from replace_etcd.etcd.command_results import words_of
 from replace_etcd.etcd.etcdctl import (
@@ -26,11 +26,11 @@ from replace_etcd.etcd.etcdctl import (
     MEMBER_LIST,
     Alarm,
     MemberStatus,
+    answering_member_id,
     etcdctl,
     parse_alarms,
     parse_members,
     parse_status,
-    who_answered,
 )
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
@@ -42,32 +42,32 @@ EXEC_MARGIN_SECONDS = 10.0
 BY_HAND_SECONDS = 8
 TURN_SECONDS = 1.0
 THROUGH_SECONDS = 2.0
-"""For a member to answer in another one's pod; it is asked in its own if it does not."""
+"""The timeout for querying a member from another member's pod. After it, the member is queried in its own pod."""
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
-"""The answers of one pod, by their questions."""
+"""The prefetched results of one pod, keyed by the arguments of `etcdctl`."""
 
 
 class Place(Protocol):
-    """Where the members of one user cluster run: the namespace of their pods, and etcd's container in each."""
+    """Where the members of one etcd cluster run: the namespace of their pods, and the etcd container in each pod."""
 
     @property
     def user_cluster(self) -> str:
-        """The namespace."""
+        """The namespace of the members' pods."""
 
     @property
     def container(self) -> str:
-        """The container, which may have neighbours in its pod, and another name than the vendor's."""
+        """The name of the etcd container. A pod may have sidecars, and the name differs between vendors."""
 
     @property
     def etcdctl(self) -> EtcdctlAccess | None:
-        """How `etcdctl` reaches the member of its own pod; None for the documented files and endpoint."""
+        """How `etcdctl` reaches the member in its own pod; None for the files and endpoint of the vendor's runbook."""
 
 
 class EtcdClient:
-    """Commands and questions for single members; `CommandFailed` where `etcdctl` fails."""
+    """Runs `etcdctl` against single members. The methods that parse a result raise `CommandFailed` if it fails."""
 
     def __init__(self, tools: Toolbox, known: Mapping[str, Known] | None = None) -> None:
-        """Answers that are `known` already, by pod, are used once; then those questions are asked again."""
+        """`known` has prefetched results by pod. Each result is used once; a repeated query runs `etcdctl` again."""
         self._tools = tools
         self._known = known or {}
         self._client_pod = ClientPod(tools)
@@ -82,10 +82,10 @@ class EtcdClient:
         endpoint: str | None = None,
         seconds: float | None = None,
     ) -> CommandResult:
-        """Run `etcdctl` in a pod, against its own member unless an endpoint is named.
+        """Run `etcdctl` in a pod, against that pod's member unless `endpoint` is given.
 
-        The client Pod runs it instead if only that one may.
-        The exec goes through the API server (`replace_etcd/kubernetes/client/admin_cluster.py`).
+        A command that needs root's credentials runs in the client Pod instead, if the target has a client Secret. The
+        exec goes through the API server (`replace_etcd/kubernetes/client/admin_cluster.py`).
         """
         limit = seconds or self._tools.settings.command_timeout_seconds
         access = self._access(place, arguments)
@@ -99,7 +99,7 @@ class EtcdClient:
         )
 
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
-        """Return what a person types to do the same as `run`."""
+        """Return the `kubectl exec` command line with which a person does the same as `run`."""
         access, where = self._access(place, arguments), f"{pod} -c {place.container}"
         if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
             where = f"{client_pod_name(self._tools.settings)} -c {CONTAINER}"
@@ -114,9 +114,10 @@ class EtcdClient:
     async def run_in_any(
         self, target: ReplacementTarget, arguments: list[str], *, turn: int = 0
     ) -> CommandResult:
-        """Run in the first survivor that takes the command; only one that never started is tried elsewhere.
+        """Run `etcdctl` in one survivor. The next survivor is tried only if the command certainly never started.
 
-        Each `turn` begins with the next survivor. `NotSent` where one of them was not even asked: a retry may ask it.
+        `turn` selects the first survivor, round robin. If the command starts nowhere, `NotSent` is preferred to other
+        errors, because a retry may reach the survivor that was not tried.
         """
         refused: list[NotStarted] = []
         first = turn % len(target.survivors)
@@ -132,10 +133,10 @@ class EtcdClient:
     async def ask(
         self, place: Place, pod: str, question: list[str], *, seconds: float | None = None
     ) -> CommandResult:
-        """Run a command that changes nothing, after the questions that its pod is asked already.
+        """Run a read-only command, or return its prefetched result.
 
-        Each `etcdctl` takes its CPU from the member that serves there: several that started at once were seen to delay
-        writes. One that hangs does not hold up the others for long, and a change waits for none.
+        Read-only commands queue for each pod: `etcdctl` shares its CPU with the member, and several that start at once
+        delay etcd's writes. A command waits in the queue for at most `TURN_SECONDS`. Changes do not queue.
         """
         known = self._known.get(pod, {}).pop(tuple(question), None)
         if isinstance(known, ReplacementError):
@@ -146,20 +147,21 @@ class EtcdClient:
             return await self.run(place, pod, question, seconds=seconds)
 
     async def having_asked(self, place: Place, questions: Mapping[str, Sequence[list[str]]]) -> "EtcdClient":
-        """Ask each pod all its questions by one exec; return a client that knows the answers, and those known before.
+        """Prefetch the given queries with one exec for each pod; return a client with these and the earlier results.
 
-        It still asks what only the client Pod may, and everything if the image has no shell.
+        Queries that need the client Pod are not prefetched, and nothing is if the image has no shell. The returned
+        client runs such queries on demand.
         """
-        answers = await gather(*(self._ask_at_once(place, pod, asked) for pod, asked in questions.items()))
+        answers = await gather(*(self._prefetch_pod(place, pod, asked) for pod, asked in questions.items()))
         return EtcdClient(self._tools, {**self._known, **dict(zip(questions, answers, strict=True))})
 
     async def having_asked_through(
         self, target: ReplacementTarget, pod: str, question: list[str], *, own: list[str] | None = None
     ) -> "EtcdClient":
-        """Ask a pod's own member and the survivors for their status or member list, by one exec in that pod.
+        """Prefetch the status or the member list from a pod's member and from all survivors, with one exec in that pod.
 
-        The client that is returned knows the answers. It asks a member in its own pod if that did not answer here, or
-        if another one answered at its URL. With `own`, the pod's own member is asked that instead.
+        Returns a client with the results. It queries a member in the member's own pod if the member did not answer
+        here, or if another member answered at its URL. `own` replaces the query for the member of `pod` itself.
         """
         tools, others = self._tools, [each for each in target.survivors if each.pod != pod]
         reachable = target.user_cluster not in tools.without_shell | tools.asked_apart
@@ -174,25 +176,25 @@ class EtcdClient:
             for of, endpoint in endpoints.items()
         ]
         try:
-            answers = await self._run_at_once(target, pod, commands, seconds=THROUGH_SECONDS * len(commands))
-        except ReplacementError:  # each member will say why
+            answers = await self._run_batch(target, pod, commands, seconds=THROUGH_SECONDS * len(commands))
+        except ReplacementError:  # the separate queries will report the cause
             return self
         planned = {survivor.pod: survivor.member_id for survivor in others}
         known: dict[str, Known] = {
             of: {tuple(questions[of]): answer}
             for of, answer in zip(endpoints, answers, strict=False)
-            if answer.exit_code == 0 and planned.get(of) in (None, who_answered(answer.stdout))
+            if answer.exit_code == 0 and planned.get(of) in (None, answering_member_id(answer.stdout))
         }
         if pod in known and len(known) < len(endpoints):
             tools.asked_apart.add(target.user_cluster)
         return EtcdClient(tools, known)
 
     def known_answer(self, pod: str, question: list[str]) -> CommandResult | None:
-        """The answer to a question that succeeded, if it is known; it can still be used once."""
+        """Return a successful prefetched result without consuming it; None if there is no such result."""
         answer = self._known.get(pod, {}).get(tuple(question))
         return answer if isinstance(answer, CommandResult) and answer.exit_code == 0 else None
 
-    async def _ask_at_once(self, place: Place, pod: str, questions: Sequence[list[str]]) -> Known:
+    async def _prefetch_pod(self, place: Place, pod: str, questions: Sequence[list[str]]) -> Known:
         if isinstance(place, ReplacementTarget):
             questions = [question for question in questions if not needs_client_pod(place, question)]
         if len(questions) < 2 or place.user_cluster in self._tools.without_shell:
@@ -202,18 +204,18 @@ class EtcdClient:
         commands = [etcdctl(question, access, endpoint=endpoint, seconds=limit) for question in questions]
         keys = [tuple(question) for question in questions]
         try:
-            answers = await self._run_at_once(place, pod, commands, seconds=limit * len(commands))
+            answers = await self._run_batch(place, pod, commands, seconds=limit * len(commands))
         except (ConnectionLost, NotSent) as error:
             return dict.fromkeys(keys, error)
         return dict(zip(keys, answers, strict=False))
 
-    async def _run_at_once(
+    async def _run_batch(
         self, place: Place, pod: str, commands: Sequence[list[str]], *, seconds: float
     ) -> list[CommandResult]:
-        """Run several commands by one exec, up to the first that fails; nothing is returned if that cannot start."""
+        """Run several commands in one exec, up to the first failure; return no results if the exec cannot start."""
         try:
             async with self._turn(place, pod):
-                said = await self._tools.cluster.execute(
+                result = await self._tools.cluster.execute(
                     place.user_cluster,
                     pod,
                     place.container,
@@ -222,11 +224,11 @@ class EtcdClient:
                 )
         except (ConnectionLost, NotSent):
             raise
-        except NotStarted:  # each command will say why
+        except NotStarted:  # the separate commands will report the cause
             return []
-        except OutcomeUnknown:  # so ends a command whose program is missing
-            said = CommandResult("", "", 1)
-        answers = answers_in(said)
+        except OutcomeUnknown:  # an exec has no exit code if the shell is missing
+            result = CommandResult("", "", 1)
+        answers = split_results(result)
         if not answers:
             self._tools.without_shell.add(place.user_cluster)
         return answers
@@ -247,34 +249,34 @@ class EtcdClient:
     async def status(
         self, place: Place, pod: str, *, endpoint: str | None = None, seconds: float | None = None
     ) -> MemberStatus:
-        """What a member says of itself."""
+        """Return the `endpoint status` of the pod's member, or of the member at `endpoint`."""
         if endpoint is None:
             answer = await self.ask(place, pod, ENDPOINT_STATUS, seconds=seconds)
-        else:  # of another member: it waits for that one
+        else:  # another member may be slow to answer, so this command stays out of the pod's queue
             answer = await self.run(place, pod, ENDPOINT_STATUS, endpoint=endpoint, seconds=seconds)
         return parse_status(output_of("etcdctl endpoint status", answer))
 
     async def members_by(self, place: Place, pod: str, *, seconds: float | None = None) -> list[Member]:
-        """The member list as one pod's member tells it, ordered by id; a learner refuses."""
+        """Return the member list according to one pod's member, sorted by id. A learner rejects this request."""
         answer = await self.ask(place, pod, MEMBER_LIST, seconds=seconds)
         members = parse_members(output_of("etcdctl member list", answer))
         return sorted(members, key=lambda member: member.id)
 
     async def agreed_members(self, place: Place, pods: Iterable[str]) -> list[Member]:
-        """The member list that all these pods confirm; `NotYet` while they differ."""
+        """Return the member list on which all these pods agree; `NotYet` while their lists differ."""
         first, *others = await gather(*(self.members_by(place, pod) for pod in pods))
         if any(other != first for other in others):
             raise NotYet("the survivors do not agree on the member list yet")
         return first
 
     async def alarms_by(self, place: Place, pod: str) -> list[Alarm]:
-        """The alarms of the whole cluster, as one pod's member tells them."""
+        """Return the alarms of the whole cluster, according to one pod's member."""
         answer = await self.ask(place, pod, ALARM_LIST)
         return parse_alarms(output_of("etcdctl alarm list", answer))
 
 
 def output_of(command: str, answer: CommandResult) -> str:
-    """The output of a command that succeeded; `CommandFailed` otherwise."""
+    """Return the standard output of a command; raise `CommandFailed` if its exit code is not 0."""
     if answer.exit_code != 0:
         raise CommandFailed(command, answer.exit_code, words_of(answer.stderr or answer.stdout))
     return answer.stdout

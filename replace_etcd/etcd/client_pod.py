@@ -1,9 +1,9 @@
-"""Runs commands in the client Pod, which is created by whichever step first needs it.
+"""Runs `etcdctl` in the client Pod, which has root's credentials for an etcd cluster with authentication.
 
-By itself the Pod changes nothing, so its creation needs no fence. It cannot outlive the replacement, because the record
-owns it (`replace_etcd/kubernetes/pods/client_pod.py`).
+The first step that needs the Pod creates it. The Pod alone changes nothing, so its creation is not fenced. It cannot
+outlive the replacement, because the record is its owner (`replace_etcd/kubernetes/pods/client_pod.py`).
 
-The commands that run in it do need the fence. While the Pod starts, the lease of the caller's attempt may end, so no
+The commands in the Pod do need the fence. The lease of the calling attempt may expire while the Pod starts, so no
 change is sent after such a wait: the next attempt checks the record again.
 """
 
@@ -27,21 +27,23 @@ from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 60.0
 GONE_SECONDS = 20.0
-LOOK_SECONDS = 5.0
-"""The longest that a change may wait for the Pod. With the handshake of the exec it is less than what is left of the
-lease after `Attempt.check_before_change`."""
+MAX_WAIT_SECONDS = 5.0
+"""The longest that a change may wait for the Pod.
+
+Together with the handshake of the exec, it is less than the lease that remains after `Attempt.check_before_change`.
+"""
 NEEDS_NO_ROOT = (["endpoint", "status"], ["member", "list"], ["alarm", "list"])
-QUESTIONS = ("endpoint", "get", "user")
-"""The commands of ours that need root and change nothing."""
+READ_ONLY_COMMANDS = ("endpoint", "get", "user")
+"""The read-only commands among those that need root."""
 
 
 def needs_client_pod(target: ReplacementTarget, arguments: list[str]) -> bool:
-    """Whether only root may run this `etcdctl` command, and only the client Pod has root's certificate."""
+    """Whether this `etcdctl` command needs root's credentials, and only the client Pod has them."""
     return bool(target.client_secret) and arguments[:2] not in NEEDS_NO_ROOT
 
 
 class ClientPod:
-    """The client Pod of each user cluster."""
+    """Creates the client Pod of a user cluster on demand, and runs commands in it."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -50,17 +52,20 @@ class ClientPod:
     async def execute(
         self, target: ReplacementTarget, command: list[str], arguments: list[str], *, seconds: float
     ) -> CommandResult:
-        """Run a command, with these arguments of `etcdctl`, once the Pod is Ready.
+        """Run `command` once the Pod is Ready. `arguments` are those of `etcdctl`, and show whether it is read-only.
 
-        `NotStarted` if the Pod cannot start. `NotSent` if a retry may help, also after a change has waited too long.
+        Raises `NotStarted` if the Pod cannot start, and `NotSent` if a retry may help or if a change has waited longer
+        than `MAX_WAIT_SECONDS` for the Pod.
         """
         began = time.monotonic()
         try:
             await self._must_be_ready(target)
         except ReplacementError as error:
-            lasts = isinstance(error, NotYet | Forbidden | Invalid)
-            raise (NotStarted if lasts else NotSent)(f"etcdctl needs pod {self._name}: {error}") from error
-        if arguments[0] not in QUESTIONS and time.monotonic() - began > LOOK_SECONDS:
+            is_permanent = isinstance(error, NotYet | Forbidden | Invalid)
+            raise (NotStarted if is_permanent else NotSent)(
+                f"etcdctl needs pod {self._name}: {error}"
+            ) from error
+        if arguments[0] not in READ_ONLY_COMMANDS and time.monotonic() - began > MAX_WAIT_SECONDS:
             raise NotSent(f"pod {self._name} had to start first; now the command can be sent")
         return await self._tools.cluster.execute(
             target.user_cluster, self._name, CONTAINER, command, seconds=seconds
@@ -84,13 +89,13 @@ class ClientPod:
             raise NotYet(f"{error}; {why}" if why else str(error)) from error
 
     async def _may_start(self, pod: Object) -> bool:
-        """Whether the Pod's node answers; a Pod that still pulls its image must not be deleted."""
+        """Whether the Pod can still start: it is unscheduled, or on a Ready node and perhaps pulling its image."""
         name = pod["spec"].get("nodeName")
         node = await self._tools.cluster.get(NODE, name) if name else None
         return not name or (node is not None and node_is_ready(node))
 
     async def _find(self, namespace: str) -> Object | None:
-        """Return the Pod, if there is one; `NotYet` if it is somebody else's."""
+        """Return the client Pod, or None; `NotYet` if a pod of that name was not created by replace-etcd."""
         pod = await self._tools.cluster.get(POD, self._name, namespace)
         if pod is not None and not is_owned_by_record(pod, self._tools.settings):
             raise NotYet(f"there is a pod {self._name} that replace-etcd did not create: delete it")
@@ -105,7 +110,7 @@ class ClientPod:
             await cluster.create(POD, client_pod(target, settings, record), target.user_cluster)
 
     async def _delete(self, pod: Object) -> None:
-        """Delete the Pod without waiting for its node, which may be dead: no command in it runs for long."""
+        """Force-delete the Pod, whose node may be dead. That is safe because no command in the Pod runs for long."""
         uid, namespace = pod["metadata"]["uid"], pod["metadata"]["namespace"]
         await self._tools.cluster.delete(POD, self._name, namespace, uid=uid, grace=0)
         await self._tools.cluster.wait_for(

@@ -1,7 +1,7 @@
-"""What became of a command in a pod: ok, failed, not reachable or unknown, in the words of the tool that said it.
+"""Classifies the outcome of a command in a pod as ok, failed, not reachable or unknown, and keeps the error text.
 
-A member that was asked and did not answer may have failed. A refused exec, a certificate or a wrong option says nothing
-about a member, and a person has to do something else about it. So no verdict takes the one for the other.
+A member that does not answer a request may have failed. A refused exec, a bad certificate or a wrong option proves
+nothing about the member, and needs a different remedy. No check may confuse the two cases.
 """
 
 import json
@@ -25,15 +25,15 @@ _NO_CONTAINER = re.compile(r"container not found|container is not running|is not
 
 
 class OutcomeKind(StrEnum):
-    """What a command's end says about the member that it was to ask."""
+    """What the outcome of a command proves about the member that it was meant to query."""
 
     OK = "ok"
     FAILED = "failed"
-    """The tool itself, or the API server, refused: the member was not asked."""
+    """`etcdctl` or the API server refused the command, so the request never reached the member."""
     NOT_REACHABLE = "not reachable"
-    """The member was asked, and did not answer."""
+    """The request was sent, and the member did not answer; or the member's container is not running."""
     UNKNOWN = "unknown"
-    """Nobody saw how the command ended."""
+    """The command's result was not received, for example because the connection was lost."""
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class CommandOutcome(Generic[T]):
 
     @property
     def kind(self) -> OutcomeKind:
-        """What it says about the member."""
+        """What this outcome proves about the member."""
         return OutcomeKind.OK if self.error is None else kind_of(self.error)
 
     @property
@@ -55,7 +55,7 @@ class CommandOutcome(Generic[T]):
 
 
 def kind_of(error: ReplacementError) -> OutcomeKind:
-    """Return what an error says about the member that was to be asked."""
+    """Classify an error by what it proves about the member that the command was meant to query."""
     text = str(error)
     if _NO_CONTAINER.search(text):
         return OutcomeKind.NOT_REACHABLE
@@ -67,7 +67,7 @@ def kind_of(error: ReplacementError) -> OutcomeKind:
 
 
 async def answer_of(ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> CommandOutcome[T]:
-    """Ask, and return the answer or the error; with more `tries`, ask again if only the connection was lost."""
+    """Await `ask()`, and return its value or its error. Connection errors are retried, for at most `tries` calls."""
     while True:
         tries -= 1
         try:
@@ -78,9 +78,9 @@ async def answer_of(ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> Comma
 
 
 def words_of(output: str) -> str:
-    """Return what a tool printed as its error, without the frame of its log.
+    """Extract the error message from a tool's output, without the JSON of its log lines.
 
-    `etcdctl` prints the cause as a line of JSON, sometimes with a stack trace, and below it only that the time is over.
+    `etcdctl` logs the real cause as a line of JSON, sometimes with a stack trace, and then prints only a timeout.
     """
     plain, causes = [], []
     for line in output.strip().splitlines():

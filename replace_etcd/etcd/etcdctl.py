@@ -1,6 +1,6 @@
-"""`etcdctl` commands and the reading of their answers, for 3.4 to 3.7; no I/O here.
+"""Builds `etcdctl` command lines and parses their output, for etcd 3.4 to 3.7. No I/O here.
 
-Decisions rest on member lists and statuses, never on the texts of errors (docs/contract.md, Etcd rules).
+Decisions are based on member lists and statuses, never on error messages (docs/contract.md, Etcd rules).
 """
 
 import ipaddress
@@ -19,7 +19,7 @@ MEMBER_LIST = ["member", "list", "-w", "json"]
 ALARM_LIST = ["alarm", "list", "-w", "json"]
 USER_LIST = ["user", "list"]
 LEARNERS_SINCE = (3, 4)
-# Promotion is not persisted for a later 3.6: etcd issues 19557 and 20793 (fixed in 3.5.20).
+# These versions do not persist a promotion, which breaks an upgrade to 3.6: etcd issues 19557 and 20793.
 PROMOTION_NOT_PERSISTED = ((3, 5, 1), (3, 5, 19))
 # etcd's own list: https://etcd.io/docs/v3.5/op-guide/data_corruption/ and the notice on 3.5.0 to 3.5.2.
 KNOWN_TO_CORRUPT = (((3, 5, 0), (3, 5, 2)), ((3, 4, 21), (3, 4, 21)), ((3, 5, 5), (3, 5, 5)))
@@ -28,15 +28,15 @@ LOG_IN = (
     'password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")};'
     ' [ -z "$password" ] || export ETCDCTL_USER=root ETCDCTL_PASSWORD="$password"; exec "$@"'
 )
-"""Expanded in the pod: the password is in no command line, and so in no history, log or error."""
+"""A shell script that reads root's password inside the pod, so that it is in no command line, history, log or error."""
 
 CORRUPT = "CORRUPT"
 NOBODY = ALL_MEMBERS = "0"
-"""The id that a member gives as its leader during an election, and that an alarm of the whole cluster has."""
+"""Member id 0: the leader's id during an election, and the member id of an alarm for the whole cluster."""
 
 
 class MemberStatus(Message):
-    """What one member says of itself."""
+    """The `endpoint status` of one member."""
 
     member_id: str
     cluster_id: str
@@ -51,12 +51,12 @@ class MemberStatus(Message):
 
     @property
     def is_healthy_voter(self) -> bool:
-        """Whether it votes, follows a leader and reports no error."""
+        """Whether the member is a voter, has a leader and reports no error."""
         return not self.why_not_healthy
 
     @property
     def why_not_healthy(self) -> str:
-        """Why it is no healthy voter, for people; empty if it is one."""
+        """A clause that says why the member is not a healthy voter; empty if it is healthy."""
         if self.learner:
             return "it is a learner"
         if self.errors:
@@ -82,24 +82,24 @@ class Alarm(Message):
         return f"{self.alarm} of {'all' if self.member_id == ALL_MEMBERS else self.member_id}"
 
     def is_left_behind(self, listed: Collection[str]) -> bool:
-        """Whether its member is not listed any more; one of all members, or CORRUPT, never counts as such."""
+        """Whether the alarm's member is no longer listed. Never true of CORRUPT, or of an alarm for all members."""
         return self.member_id not in {*listed, ALL_MEMBERS} and self.alarm != CORRUPT
 
     def goes_with_failed_member(self, survivors: Collection[str], *, is_proved_wrong: bool) -> bool:
         """Whether the alarm may be disarmed after the removal, provided that the survivors have equal hashes.
 
-        A leader raises CORRUPT for whoever differs from the leader, or for all members. So if a majority has proved
-        the failed member wrong, that explains CORRUPT whomever the alarm names.
+        A leader raises CORRUPT for any member that differs from the leader, or for all members. So if a majority has
+        proved the failed member's data wrong, that explains a CORRUPT alarm, whichever member the alarm names.
         """
         is_of_no_survivor = self.member_id not in {*survivors, ALL_MEMBERS}
         return is_of_no_survivor or (self.alarm == CORRUPT and is_proved_wrong)
 
 
 def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, seconds: float) -> list[str]:
-    """Return an `etcdctl` command line, with the time limit inside the command.
+    """Return an `etcdctl` command line that includes its own timeout.
 
-    An option that is typed and also set as a variable ends `etcdctl` at once, so the container's variables are cleared.
-    Without any, `etcdctl` itself is started: many images of etcd have nothing else.
+    `etcdctl` exits if an option is given both as a flag and as an environment variable, so the container's conflicting
+    variables are unset. If there are none, `etcdctl` is started directly: many etcd images have no `env` and no shell.
     """
     log_in = ["sh", "-c", LOG_IN, "sh"] if access.logs_in_as_root else []
     named = {"cacert": access.cacert, "cert": access.cert, "key": access.key}
@@ -118,7 +118,7 @@ def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, secon
 
 
 def _without_variables(access: EtcdctlAccess) -> list[str]:
-    """Return what starts the words after it without these variables."""
+    """Return a command prefix that unsets the environment variables in `access.clear`."""
     if not access.clear:
         return []
     if access.by_shell:
@@ -127,7 +127,7 @@ def _without_variables(access: EtcdctlAccess) -> list[str]:
 
 
 def hexadecimal(number: int) -> str:
-    """A member id as etcd prints it."""
+    """Format a member id as etcd prints it."""
     return f"{number:x}"
 
 
@@ -163,7 +163,7 @@ def parse_status(output: str) -> MemberStatus:
     )
 
 
-def who_answered(output: str) -> str:
+def answering_member_id(output: str) -> str:
     """Return the id of the member that has answered `member list` or `endpoint status`."""
     answer = json.loads(output)
     header = (answer[0]["Status"] if isinstance(answer, list) else answer)["header"]
@@ -171,7 +171,7 @@ def who_answered(output: str) -> str:
 
 
 def parse_hash(output: str) -> HashKv:
-    """Read `endpoint hashkv -w json` of one endpoint; 3.4 calls the part `Hash`, later ones `HashKV`."""
+    """Parse `endpoint hashkv -w json` of one endpoint. The key is `Hash` in 3.4, and `HashKV` in later versions."""
     answer: dict[str, Any] = json.loads(output)[0]
     part = answer.get("HashKV") or answer["Hash"]
     return HashKv(
@@ -191,12 +191,12 @@ def parse_alarms(output: str) -> list[Alarm]:
 
 
 def version_tuple(version: str) -> tuple[int, ...]:
-    """`3.5.13` as (3, 5, 13); what follows a hyphen does not count."""
+    """Parse `3.5.13` as (3, 5, 13). A suffix after a hyphen is ignored."""
     return tuple(int(part) for part in re.findall(r"\d+", version.split("-", maxsplit=1)[0])[:3])
 
 
 def joins_as_learner(version: str, wish: str) -> bool:
-    """Whether the new member joins as a learner: `auto` means wherever promotion is known to last."""
+    """Whether the new member joins as a learner. With `auto` it does on every version that persists a promotion."""
     if wish != "auto":
         return wish == "learner"
     number = version_tuple(version)
@@ -220,18 +220,18 @@ def belongs_to(member: Member, pod: str) -> bool:
 
 
 def reachable_urls(member: Member, members: Iterable[Member] = ()) -> list[str]:
-    """The client URLs at which other pods reach this member and no other one.
+    """Return the client URLs at which other pods reach exactly this member.
 
-    Names come first, because certificates seldom have the addresses of pods. A member is found at its peer URL's host
-    if it advertises only what its own pod can use (a loopback or unspecified address, the pod's name without that of
-    its Service), or what other `members` advertise as well.
+    DNS names come first, because certificates seldom list pod IP addresses. An advertised URL is unusable if it works
+    only in the member's own pod (a loopback or unspecified address, or the pod's name without its Service), or if other
+    `members` advertise it too. Without a usable URL, the host of the member's peer URL is used.
     """
     shared = {url for other in members if other.id != member.id for url in other.client_urls}
-    hosts = [urlsplit(url).hostname or "" for url in member.peer_urls if not _only_itself(url)]
+    hosts = [urlsplit(url).hostname or "" for url in member.peer_urls if not _is_local_only(url)]
     urls = [
         url
         for url in member.client_urls
-        if url not in shared and not _only_itself(url) and not _is_short_for(url, hosts)
+        if url not in shared and not _is_local_only(url) and not _is_short_for(url, hosts)
     ]
     if urls or not hosts or not member.client_urls:
         return sorted(urls, key=is_address)
@@ -241,7 +241,7 @@ def reachable_urls(member: Member, members: Iterable[Member] = ()) -> list[str]:
 
 
 def is_address(url: str) -> bool:
-    """Whether a URL names a host by its address."""
+    """Whether the URL's host is an IP address."""
     try:
         ipaddress.ip_address(urlsplit(url).hostname or "")
     except ValueError:
@@ -250,12 +250,12 @@ def is_address(url: str) -> bool:
 
 
 def _is_short_for(url: str, hosts: list[str]) -> bool:
-    """Whether a URL has the first label of one of these hosts only, which the DNS of other pods does not know."""
+    """Whether the URL's host is only the first DNS label of one of these hosts, which other pods cannot resolve."""
     name = urlsplit(url).hostname or ""
     return "." not in name and any(host.startswith(f"{name}.") for host in hosts)
 
 
-def _only_itself(url: str) -> bool:
+def _is_local_only(url: str) -> bool:
     host = urlsplit(url).hostname or ""
     try:
         address = ipaddress.ip_address(host)

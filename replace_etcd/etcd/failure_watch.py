@@ -1,4 +1,4 @@
-"""How long a member is watched to fail before its pod is evicted."""
+"""Computes how long a failed member must still be probed before its pod is evicted. No I/O here."""
 
 from datetime import datetime
 from typing import TypeGuard
@@ -9,34 +9,37 @@ from replace_etcd.models.plan import ReplacementTarget
 SEEN_SECONDS = 30.0
 SHARE_BY_PREFLIGHT = 0.5
 WHOLE_SECOND = 1.0
-"""Kubernetes writes times without the fraction, so what lasted is up to a second shorter than their difference."""
+"""Kubernetes truncates timestamps to seconds, so a computed duration may be up to a second too long."""
 
 
 def seen_just_now(
     seen: datetime | None, now: datetime, attempt: int, *, within: float = SEEN_SECONDS
 ) -> TypeGuard[datetime]:
-    """Whether the step before has watched the member fail so lately that one more probe renews the verdict.
+    """Whether the previous step saw the member fail so recently that one more probe confirms the failure.
 
-    Not for a retry, nor after a pause (no worker, a busy one): then it is watched anew, for the whole time.
+    False on a retry, and after a delay (no worker, or a busy worker): the member is then watched for the whole period
+    again.
     """
     return seen is not None and attempt == 1 and abs((now - seen).total_seconds()) < within
 
 
 def still_to_watch(whole: float, since: datetime | None, now: datetime, attempt: int) -> float:
-    """How many seconds a member is still to be seen to fail, of `whole`: the preflight's probe may be the first.
+    """Return how many of the `whole` seconds remain, if the watch counts from the preflight's probe at `since`.
 
-    That one counts only where it is fresh, so that several more fall into what is left: not after an approval, a
-    wait for the node, or a slow start of the utility Pod, and not for a retry. Both times are of Temporal's clock.
+    The preflight's probe counts only if it is recent enough for several more probes to fit in the remainder. So it does
+    not count after an approval, a wait for the node or a slow start of the utility Pod, or on a retry. `since` and
+    `now` are both from Temporal's clock.
     """
     seen = (now - since).total_seconds() if since is not None and attempt == 1 else 0.0
     return whole - seen if 0 < seen <= SHARE_BY_PREFLIGHT * whole else whole
 
 
 def recorded_seconds(pod: Object | None, target: ReplacementTarget, now: datetime | None) -> float:
-    """How long Kubernetes has seen the member fail: so much of the watch is over before it begins.
+    """Return for how many seconds Kubernetes has seen the member fail. The watch is shortened by that time.
 
-    The pod is not Ready since then, and its container does not run. Where it runs, etcd may hang, or be about to serve:
-    only the member itself tells. `now` is the API server's time.
+    The time counts since the pod stopped being Ready, and only if the etcd container is not running. In a running
+    container etcd may hang or be about to serve, and only a probe can distinguish the two. `now` is the API server's
+    time.
     """
     if pod is None or now is None or pod["metadata"]["uid"] != target.pod_uid:
         return 0.0

@@ -1,8 +1,8 @@
-"""The one reading of an etcd cluster's health: what its members answered, and what follows from that.
+"""Reads the health of an etcd cluster from its members.
 
-Preflight, re-check, restart, verification and `doctor` all judge by it, so that no two of them disagree; a survey
-judges the single members that it asks by their status, too. A question costs an exec, which takes CPU from a member
-that serves: `read_statuses` asks for the statuses alone, `read_health` for all.
+The preflight, the re-check, the restart, the verification and `doctor` all use `ClusterHealth`, so that they cannot
+disagree. The survey uses it for the members that it queries. Each query costs an exec, which takes CPU from a serving
+member, so there are two levels: `read_statuses` reads only the statuses, `read_health` reads everything.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -20,53 +20,53 @@ from replace_etcd.etcd.etcdctl import (
     Alarm,
     MemberStatus,
 )
-from replace_etcd.etcd.keyspace import NEWEST_HASH, hash_difference, hash_like
+from replace_etcd.etcd.keyspace import NEWEST_HASH, hash_at_revision_of, hash_difference
 from replace_etcd.models.plan import Member, ReplacementTarget
 from replace_etcd.runtime.gather import gather
 
 CLOSE_RAFT_INDEXES = 5000
-"""As far as a survivor may lag: etcd keeps that many entries for slow followers."""
+"""How many raft entries a survivor may lag behind: etcd keeps that many entries for slow followers."""
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
 class ClusterHealth:
-    """What the members of one cluster answered at one moment, each in its own pod."""
+    """The answers of one etcd cluster's members at one moment, each queried in its own pod."""
 
     statuses: dict[str, MemberStatus]
-    """By pod, of each member that answered."""
+    """The status of each member that answered, by pod."""
     silent: dict[str, CommandOutcome[MemberStatus]] = field(default_factory=dict)
-    """By pod, why there is no status, in the words of the tool that was asked."""
+    """The error for each member that returned no status, by pod."""
     members: list[Member] | None = None
-    """The list on which all agree that were asked for it; None where that is not known."""
+    """The member list on which all queried members agree; None if it is unknown."""
     alarms: list[Alarm] | None = None
-    """None where that is not known."""
+    """The cluster's alarms; None if they are unknown."""
     difference: str = ""
-    """How the keys and values of the members differ."""
+    """A description of how the members' hashes differ; empty if no difference was found."""
     unanswered: list[str] = field(default_factory=list)
-    """Why something else than a status is not known, in the words of the tool that was asked."""
+    """The error messages of failed queries for the member list, the alarms or the hashes."""
 
     @property
     def leader(self) -> str | None:
-        """The id of the member that all who answer follow, and that answers itself; None during an election."""
+        """The leader's id, if the leader answered and all answering members follow it; otherwise None."""
         followed = {status.leader_id for status in self.statuses.values()}
         answering = {status.member_id for status in self.statuses.values()}
         return followed.pop() if len(followed) == 1 and followed <= answering else None
 
     @property
     def followed(self) -> str:
-        """The ids that the members name as their leader, for people."""
+        """The ids that the members report as their leader, as text for a message."""
         followed = sorted({status.leader_id for status in self.statuses.values()})
         return ", ".join("nobody" if leader == NOBODY else leader for leader in followed)
 
     @property
     def clusters(self) -> list[str]:
-        """The ids of the clusters to which the members belong: more than one where somebody began a second cluster."""
+        """The members' cluster ids. There are several if a member has bootstrapped a second cluster."""
         return sorted({status.cluster_id for status in self.statuses.values()})
 
     @property
     def versions(self) -> list[str]:
-        """The releases of etcd that the members run."""
+        """The etcd versions that the members run."""
         return sorted({status.version for status in self.statuses.values()})
 
     @property
@@ -82,24 +82,24 @@ class ClusterHealth:
 
     @property
     def why_silent(self) -> str:
-        """The pods without a status, each with the last line of what the tool said."""
+        """The pods that returned no status, each with its error, as text for a message."""
         return ", ".join(f"{pod} ({answer.words})" for pod, answer in self.silent.items())
 
     @property
     def healthy_voters(self) -> dict[str, MemberStatus]:
-        """By pod, the members that vote, follow a leader and report no error."""
+        """The statuses of the voters that have a leader and report no error, by pod."""
         return {pod: status for pod, status in self.statuses.items() if status.is_healthy_voter}
 
     @property
     def not_healthy(self) -> dict[str, str]:
-        """By pod, why a member is no healthy voter, in the words of the tool that was asked if it gave no status."""
+        """The reason for each member that is not a healthy voter, by pod: from its status, or the query's error."""
         troubles = {pod: status.why_not_healthy for pod, status in self.statuses.items()}
         troubles |= {pod: answer.words for pod, answer in self.silent.items()}
         return {pod: why for pod, why in troubles.items() if why}
 
 
 def unplanned_members(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
-    """The survivors whose pods answer as another member than that of the plan."""
+    """Return a message for each survivor whose member id differs from the id in the target."""
     return [
         f"survivor {survivor.pod} is member {status.member_id}, not {survivor.member_id}"
         for survivor in target.survivors
@@ -110,7 +110,7 @@ def unplanned_members(health: ClusterHealth, target: ReplacementTarget) -> list[
 async def read_statuses(
     etcd: EtcdClient, place: Place, pods: Collection[str], *, seconds: float | None = None, tries: int = 1
 ) -> ClusterHealth:
-    """Ask every pod's own member for its status, all at once."""
+    """Query the member of each pod for its status, concurrently."""
 
     async def ask(pod: str) -> CommandOutcome[MemberStatus]:
         return await answer_of(partial(etcd.status, place, pod, seconds=seconds), tries=tries)
@@ -125,24 +125,24 @@ async def read_statuses(
 async def having_asked_and_hashed(
     etcd: EtcdClient, place: Place, questions: Mapping[str, Sequence[list[str]]]
 ) -> EtcdClient:
-    """Ask each pod its questions and for its hash, by one exec; return a client that knows the answers.
+    """Prefetch the given queries and `hashkv` with one exec for each pod; return a client with the results.
 
-    The first pod is asked before the others, whose hash has to be that of its revision.
+    The first pod is queried before the others, because they must compute their hashes at the first pod's revision.
     """
     first, *others = questions
     etcd = await etcd.having_asked(place, {first: [*questions[first], NEWEST_HASH]})
     newest = etcd.known_answer(first, NEWEST_HASH)
-    hashes = [hash_like(newest)] if newest else []
+    hashes = [hash_at_revision_of(newest)] if newest else []
     return await etcd.having_asked(place, {pod: [*questions[pod], *hashes] for pod in others})
 
 
 async def read_health(
     etcd: EtcdClient, place: Place, pods: Sequence[str], *, listed_by: Sequence[str]
 ) -> ClusterHealth:
-    """Ask for everything: statuses, hashes, alarms, and the member list of the pods in `listed_by`.
+    """Read statuses, hashes and alarms, and the member list of the pods in `listed_by`.
 
-    What could not be answered is part of the reading. Hashes are compared only where every member gives its status: a
-    silent one would be asked for half a minute.
+    A failed query is recorded in the result instead of raised. Hashes are compared only if every member returns its
+    status, because an unresponsive member would delay the result by half a minute.
     """
     questions = {pod: [ENDPOINT_STATUS, *([MEMBER_LIST] if pod in listed_by else [])] for pod in pods}
     questions[pods[0]].append(ALARM_LIST)

@@ -1,4 +1,4 @@
-"""The new member on its way to being a voter: listed, started, in sync, promoted, serving."""
+"""Takes the new member through the stages of joining: added, started, in sync, promoted to voter, serving."""
 
 import asyncio
 from collections.abc import Callable
@@ -31,7 +31,7 @@ IMAGE_SECONDS = 90.0
 
 
 def successor_of(members: list[Member], target: ReplacementTarget) -> Member | None:
-    """The member that has the name or a peer URL of the removed one."""
+    """Return the new member: the member that has the name or a peer URL of the removed member, or None."""
     for member in members:
         if same_member(member, target.member_name, target.peer_urls):
             if member.id == target.member_id:
@@ -43,14 +43,16 @@ def successor_of(members: list[Member], target: ReplacementTarget) -> Member | N
 async def add_until_listed(
     tools: Toolbox, survivors: Survivors, permit: ChangePermit, target: ReplacementTarget
 ) -> MemberAdded:
-    """Add the member until every survivor lists it; `OutcomeUnknown`, with etcd's last answer, if that takes too long.
+    """Retry `member add` until every survivor lists the new member; `OutcomeUnknown` after `ADD_SECONDS`.
 
-    A member refuses unless it has been connected to every other one for 5 s, as right after a removal. That is its own
-    view, so the survivors are asked in turn.
+    Idempotent: the member list is read before each command, and a member that is listed already is returned.
+
+    A member rejects the command unless it has been connected to all other members for 5 s, which is not so right after
+    a removal. Each member decides that from its own connections, so the survivors are tried in turn.
     """
     learner = ["--learner"] if target.join_as_learner else []
     command = ["member", "add", target.member_name, f"--peer-urls={','.join(target.peer_urls)}", *learner]
-    refusals, said = 0, "the survivors do not list it"
+    refusals, last_error = 0, "the survivors do not list it"
     try:
         async with asyncio.timeout(ADD_SECONDS):
             while True:
@@ -62,12 +64,12 @@ async def add_until_listed(
                 await permit.check_before_change()
                 answer = await survivors.run_in_any(target, command, turn=refusals)
                 if answer.exit_code != 0:
-                    refusals, said = refusals + 1, words_of(answer.stderr)
-                    report_progress(f"etcd does not accept the new member yet: {said}")
+                    refusals, last_error = refusals + 1, words_of(answer.stderr)
+                    report_progress(f"etcd does not accept the new member yet: {last_error}")
                     await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
         raise OutcomeUnknown(
-            f"etcd has not added {target.member_name} within {ADD_SECONDS:.0f} s: {said};"
+            f"etcd has not added {target.member_name} within {ADD_SECONDS:.0f} s: {last_error};"
             " check that all other members run and reach each other"
         ) from None
 
@@ -78,10 +80,10 @@ async def wait_for_image(
     target: ReplacementTarget,
     explained: Callable[[Reached], Reached] = lambda reached: reached,
 ) -> MemberAdded:
-    """Wait until the image has added the new member, and that has started; `NotYet` where it takes too long.
+    """Wait until the etcd image's start script has added the new member and started it; `NotYet` on a timeout.
 
-    Before it has started it has no data, and an image that begins again removes it and adds another one.
-    `explained` adds to the wait why the pod does not get there.
+    The member id is not final before the start: the member has no data yet, and a restarted container removes it and
+    adds another member. `explained` wraps each poll, to add the reason why the pod does not start.
     """
     found = MemberAdded(member_id="", members=[])
 
@@ -109,9 +111,9 @@ async def wait_for_image(
 async def watch_new_pod(
     tools: Toolbox, target: ReplacementTarget, holds: Callable[[Object], bool], *, seconds: float
 ) -> Object | None:
-    """Wait a while for what Kubernetes announces of the new member's pod, since a poll of etcd costs an exec.
+    """Watch the new member's pod briefly until `holds(pod)`. A watch is cheaper than polling etcd through execs.
 
-    None if it has not come: the polls that follow find out why.
+    Returns None if the condition is not met in time, or if the pod is gone. The caller's polls then find the cause.
     """
     report_progress(f"waiting for pod {target.replica}")
     try:
@@ -129,7 +131,7 @@ async def watch_new_pod(
 
 
 def find_member(members: list[Member], member_id: str) -> Member:
-    """The new member; `PreconditionFailed` where somebody has removed it."""
+    """Return the new member from the list; `PreconditionFailed` if somebody has removed it."""
     for member in members:
         if member.id == member_id:
             return member
@@ -139,9 +141,10 @@ def find_member(members: list[Member], member_id: str) -> Member:
 async def promote_when_it_answers(
     survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str
 ) -> bool:
-    """Wait a while for the learner's first answer, and promote it then; whether that has made it a voter.
+    """Wait briefly for the learner's first answer, and then promote it. Return whether it was promoted.
 
-    etcd accepts a connection as soon as it runs, and answers once it has caught up, so one question replaces polls.
+    etcd accepts connections as soon as it runs, but answers only once it has caught up, so one request replaces
+    polling.
     """
     report_progress(f"waiting until learner {member_id} answers")
     try:
@@ -152,7 +155,7 @@ async def promote_when_it_answers(
         )
     except RecordGone:
         raise
-    except PASSING as error:  # the polls that follow find out why
+    except PASSING as error:  # the caller's polls will find the cause
         report_progress(f"waiting for learner {member_id}: {error}")
         return False
 
@@ -160,9 +163,9 @@ async def promote_when_it_answers(
 async def promote(
     survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str, progress: Progress
 ) -> bool:
-    """Promote the learner if etcd finds it in sync; whether it is a voter now.
+    """Promote the learner if etcd considers it in sync. Return whether the member is a voter now.
 
-    One survivor's list is enough, since nothing is lost by asking for a promotion once more.
+    One survivor's member list is enough here, since a repeated promotion is harmless.
     """
     member = find_member(await survivors.members_by_any(target), member_id)
     if not member.learner:
@@ -187,9 +190,10 @@ async def promote(
 async def _send_promotion(
     survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str, leader_id: str
 ) -> str:
-    """Send the promotion to the leader, and return etcd's refusal; empty if the learner is promoted.
+    """Send the promotion to the leader. Return etcd's error message, or an empty string on success.
 
-    A follower passes a promotion on without an identity by certificate, so with authentication the leader refuses it.
+    A follower would forward the promotion without the client certificate's identity, and a leader with authentication
+    would reject it.
     """
     turn = next((number for number, each in enumerate(target.survivors) if each.member_id == leader_id), 0)
     await permit.check_before_change()
@@ -200,23 +204,27 @@ async def _send_promotion(
 async def serving_members(
     survivors: Survivors, target: ReplacementTarget, member_id: str, progress: Progress
 ) -> list[Member]:
-    """The member list on which all agree, once the new member is a started voter that answers by itself; else empty."""
+    """Return the agreed member list once the new member is a started, healthy voter; until then an empty list."""
     etcd = await survivors.having_asked_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
     members = await etcd.agreed_members(target, pods_of_survivors(target))
     member = find_member(members, member_id)
-    progress.see("started" if member.started else "listed")  # also where it does not answer yet
+    progress.see(
+        "started" if member.started else "listed"
+    )  # counts as progress even if the status query fails
     status = await etcd.status(target, target.replica)
     trouble = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
     progress.report(
         f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{trouble}"
     )
     if status.member_id != member_id or not status.is_healthy_voter:
-        progress.see(status.raft_applied_index)  # no sign of progress once it serves: every write moves it
+        progress.see(
+            status.raft_applied_index
+        )  # counts only until the member serves: then every write raises the index
         return []
     return members if member.started and not member.learner else []
 
 
 def how_far(learner: MemberStatus, survivor: MemberStatus) -> str:
-    """How many raft entries the learner lacks, in words."""
+    """Describe how many raft entries the learner is behind."""
     behind = max(0, survivor.raft_index - learner.raft_applied_index)
     return f"learner at raft index {learner.raft_applied_index} of {survivor.raft_index}, {behind} behind"

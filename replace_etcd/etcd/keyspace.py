@@ -1,4 +1,4 @@
-"""Whether members hold the same keys and values: the one sign of a corrupt survivor before it becomes the truth."""
+"""Compares the members' keys and values by hash: the only way to detect a corrupt survivor before it is copied."""
 
 import asyncio
 from collections.abc import Sequence
@@ -16,12 +16,12 @@ HASH_PAUSE_SECONDS = 0.3
 
 
 async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> str:
-    """How the `hashkv` of the members differ, empty where they are equal; `NotYet` where they cannot be compared."""
+    """Describe how the members' `hashkv` differ; empty if they are equal, `NotYet` if they cannot be compared."""
     return difference_of(await read_hashes(etcd, place, pods))
 
 
 async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
-    """Return, by pod, hashes that can be compared; `NotYet` if the members give none."""
+    """Return the members' hashes at one revision, by pod; `NotYet` if no comparable hashes can be read in time."""
     try:
         async with asyncio.timeout(HASH_SECONDS):
             for _ in range(HASH_TRIES):
@@ -34,12 +34,13 @@ async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> di
 
 
 async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
-    """The hashes by pod, or nothing: they compare only at one revision and an equal compact revision.
+    """Return the hashes by pod, or an empty dict unless they have the same revision and compact revision.
 
     https://etcd.io/docs/v3.5/op-guide/data_corruption/
     """
     first, *others = pods
-    # Without a revision the hash is that of the newest one, which the answer names: it need not be hashed again.
+    # Without `--rev`, etcd hashes its newest revision and reports that revision, so the first member is hashed only
+    # once.
     newest = await etcd.ask(place, first, NEWEST_HASH)
     own = parse_hash(output_of("etcdctl endpoint hashkv", newest))
 
@@ -52,14 +53,14 @@ async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]
         return {first: own} | hashes if is_comparable else {}
 
     if own.compact_revision != own.revision:
-        return await of_others(hash_like(newest))
+        return await of_others(hash_at_revision_of(newest))
     # The newest revision is compacted, and etcd hashes a compacted revision only if no revision is asked for.
     hashes = await of_others(NEWEST_HASH)
     return hashes if all(each.revision == own.revision for each in hashes.values()) else {}
 
 
-def hash_like(newest: CommandResult) -> list[str]:
-    """The question for the hash at the revision of another member's newest one."""
+def hash_at_revision_of(newest: CommandResult) -> list[str]:
+    """Return the `etcdctl` arguments that compute a hash at the same revision as the result `newest`."""
     return ["endpoint", "hashkv", f"--rev={parse_hash(newest.stdout).revision}", "-w", "json"]
 
 

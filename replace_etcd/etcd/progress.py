@@ -1,4 +1,4 @@
-"""Waits for what etcd does not announce, as long as it comes closer."""
+"""Polls for a condition in etcd, which offers no watch for it, and gives up only when progress stops."""
 
 import asyncio
 import time
@@ -19,32 +19,32 @@ from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
-# What passes by itself, or is for people to mend while it is waited for; a lost record is neither.
+# Errors after which a wait continues: they are transient, or a person can fix them meanwhile. `RecordGone` is not.
 PASSING = (CommandFailed, NotStarted, NotYet, PreconditionFailed, OutcomeUnknown, ClusterError, Unreachable)
 
 
 class Progress:
-    """Remembers when something last came closer; `NoProgress` where that is too long ago."""
+    """Tracks when a wait last made progress, and raises `NoProgress` if that is too long ago."""
 
     def __init__(self, what: str, seconds: float) -> None:
         self._what, self._seconds = what, seconds
         self._seen: set[object] = set()
         self._since = time.monotonic()
-        self.last_report = "nothing was seen of it"
+        self.last_report = "no state was observed yet"
 
     def report(self, text: str) -> None:
-        """Say how things stand; if the wait ends without a result, this is its reason."""
+        """Report the current state. If the wait times out, the last report is given as the reason."""
         self.last_report = text
         report_progress(text)
 
     def see(self, sign: object) -> None:
-        """A sign that was not seen before is progress."""
+        """Note an observed value, such as a raft index. A value that was not seen before counts as progress."""
         if sign is not None and sign not in self._seen:
             self._seen.add(sign)
             self._since = time.monotonic()
 
     def must_go_on(self, why: str) -> None:
-        """Give up where nothing has come closer for too long."""
+        """Raise `NoProgress` if there has been no progress for too long."""
         if time.monotonic() - self._since > self._seconds:
             raise NoProgress(f"{self._what}: no progress for {self._seconds:.0f} s; {why}")
 
@@ -54,7 +54,7 @@ Reached = Callable[[Progress], Awaitable[bool]]
 
 
 async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: float) -> None:
-    """Ask again and again; `NoProgress` after so many seconds without any."""
+    """Poll `reached` until it returns True; `NoProgress` after `seconds` without progress."""
     progress, began = Progress(what, seconds), time.monotonic()
     while True:
         try:
@@ -62,7 +62,7 @@ async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: fl
                 if await reached(progress):
                     return
             why = progress.last_report
-        except RecordGone:  # the next attempt writes it again; this one has lost the right to act
+        except RecordGone:  # this attempt may no longer act; the next attempt re-creates the record
             raise
         except PASSING as error:
             why = str(error)

@@ -1,7 +1,7 @@
-"""The arithmetic of quorum, on the target membership and worst case first; pure, so that it can be proved.
+"""Quorum arithmetic for the worst case of a replacement. The functions are pure, so that they can be proved.
 
-A quorum of n voters is floor(n/2)+1 (https://etcd.io/docs/v3.5/faq/#what-is-failure-tolerance). A new voter
-counts as not started, whatever it is about to do (as cluster-api's `targetEtcdClusterHealthy` does).
+A quorum of n voters is floor(n/2)+1 (https://etcd.io/docs/v3.5/faq/#what-is-failure-tolerance). A newly added voter
+always counts as not started, as in cluster-api's `targetEtcdClusterHealthy`.
 """
 
 
@@ -16,9 +16,9 @@ def tolerance(voters: int, healthy: int) -> int:
 
 
 def tolerance_while_replacing(voters: int, healthy: int, *, learner: bool) -> int:
-    """The lowest tolerance on the way: after the removal, and after the add with the new member not started.
+    """The lowest failure tolerance during a replacement: after the removal, or after the add and before the start.
 
-    `voters` counts the failed one, `healthy` does not. A learner is no voter: it does not raise the quorum.
+    `voters` includes the failed member, `healthy` does not. A learner does not vote, so it does not raise the quorum.
     """
     removed = tolerance(voters - 1, healthy)
     added = tolerance(voters - 1 if learner else voters, healthy)

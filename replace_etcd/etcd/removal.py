@@ -1,6 +1,6 @@
-"""What became of a removal that was sent: its command may be applied seconds after it has timed out, or never.
+"""Determines the outcome of a `member remove`, which etcd may apply seconds after the command timed out, or never.
 
-Only member lists that every survivor confirms decide, never an exit code or the text of an error.
+The outcome is decided only by a member list on which all survivors agree, never by an exit code or an error message.
 """
 
 import asyncio
@@ -21,11 +21,11 @@ ASKED_SECONDS = 60.0
 
 
 class SentRemoval(StrEnum):
-    """What became of a removal that may have been sent."""
+    """The outcome of a `member remove` that may have been sent."""
 
     APPLIED = "applied"
     LOST = "lost"
-    """It will never be applied."""
+    """The removal was not applied, and never will be."""
     UNKNOWN = "unknown"
 
 
@@ -35,16 +35,17 @@ def is_listed(members: list[Member], member_id: str) -> bool:
 
 
 def must_have_no_successor(members: list[Member], target: ReplacementTarget) -> None:
-    """No other id has the name or a peer URL: to remove by name would remove the new member."""
+    """Raise `PreconditionFailed` if a member with another id has the failed member's name or peer URL."""
     for member in members:
         if member.id != target.member_id and same_member(member, target.member_name, target.peer_urls):
             raise PreconditionFailed(f"member {member.id} has the name or a peer URL of {target.member_id}")
 
 
 def must_leave_no_member(members: list[Member], target: ReplacementTarget) -> None:
-    """No member has the name or a peer URL, but one that somebody has added and that has never started.
+    """Raise `PreconditionFailed` if a listed member has the failed member's name or peer URL.
 
-    A voter whose data is gone, and that is still listed, would rejoin without the votes that it gave.
+    A listed voter whose data is deleted would rejoin, and would have forgotten its votes. The only exception is a
+    member that somebody has added and that has never started.
     """
     for member in members:
         if not same_member(member, target.member_name, target.peer_urls):
@@ -56,7 +57,7 @@ def must_leave_no_member(members: list[Member], target: ReplacementTarget) -> No
 
 
 async def wait_until_applied(survivors: Survivors, target: ReplacementTarget) -> list[Member]:
-    """The member list without the removed member; `OutcomeUnknown` where that takes too long."""
+    """Wait until no survivor lists the removed member, and return the list; `OutcomeUnknown` on a timeout."""
     try:
         async with asyncio.timeout(APPLIED_SECONDS):
             while True:
@@ -71,10 +72,10 @@ async def wait_until_applied(survivors: Survivors, target: ReplacementTarget) ->
 
 
 async def is_still_listed(survivors: Survivors, target: ReplacementTarget) -> bool | None:
-    """Whether the survivors list the member; None where they cannot say."""
+    """Whether the survivors still list the failed member; None if they do not answer or disagree."""
     try:
         return is_listed(await survivors.members(target), target.member_id)
-    except NotSent:  # this worker had no turn to ask: the next attempt may have one
+    except NotSent:  # the worker could not send the request; the next attempt may
         raise
     except ReplacementError as error:
         report_progress(f"the survivors cannot say whether the member is removed: {error}")
@@ -82,11 +83,11 @@ async def is_still_listed(survivors: Survivors, target: ReplacementTarget) -> bo
 
 
 async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
-    """Whether the removal will never be applied: for some seconds every survivor lists the member all the same.
+    """Whether the removal will never be applied, because every survivor lists the member for `LOST_SECONDS`.
 
-    A linearizable read waits until a member has applied everything that is committed: only then does its own list count
-    (https://etcd.io/docs/v3.5/learning/api_guarantees/#isolation-level-and-consistency-of-replicas). False where a
-    survivor cannot be asked.
+    Each survivor's list counts only after a linearizable read, which waits until that survivor has applied every
+    committed entry (https://etcd.io/docs/v3.5/learning/api_guarantees/#isolation-level-and-consistency-of-replicas).
+    False if a survivor cannot be queried.
     """
     until = time.monotonic() + LOST_SECONDS
     try:
@@ -107,7 +108,7 @@ async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
 
 
 async def find_out(survivors: Survivors, target: ReplacementTarget) -> SentRemoval:
-    """What became of a removal of which there is no record."""
+    """Poll the survivors for the outcome of a removal whose result was not recorded, for at most `ASKED_SECONDS`."""
     until = time.monotonic() + ASKED_SECONDS
     while time.monotonic() < until:
         if await is_lost(survivors, target):

@@ -1,7 +1,7 @@
-"""The healthy members of one user cluster's etcd, and what they say of the failed one.
+"""Queries the survivors (the healthy members of an etcd cluster), and probes the failed member through them.
 
-A list counts only where the survivors agree on it: `member list` is not linearizable in 3.4, and a removal
-that timed out may be applied seconds later (docs/contract.md, Phases).
+A member list counts only if the survivors agree on it: `member list` is not linearizable in 3.4, and a removal that
+timed out may be applied seconds later (docs/contract.md, Phases).
 """
 
 import asyncio
@@ -39,15 +39,15 @@ PROBE_PAUSE_SECONDS = 0.5
 PROBE_SECONDS = 2
 LAST_PROBE_SECONDS = 1
 LEFT_TO_EVICTION_SECONDS = 1.3
-"""Of the time to see a member fail: its last probe, and what comes between the watch and that."""
+"""The part of the failure watch that is left to the eviction step: the delay until it starts, and its own probe."""
 GONE_PROBE_SECONDS = 0.3
-"""Of a member whose pod has ended: who came back all the same answers at once, and nobody else can."""
+"""The probe timeout after the failed pod has terminated: a member that is running again answers at once."""
 FEWEST_PROBES = 3
-ASKED_TIMES = 3
+STATUS_TRIES = 3
 
 
 class Survivors(EtcdClient):
-    """Asks all of them, or whichever takes a command."""
+    """An `EtcdClient` that queries all survivors of a target, or the first survivor that accepts a command."""
 
     async def members(self, target: ReplacementTarget) -> list[Member]:
         """The member list that every survivor confirms; `NotYet` while they differ."""
@@ -56,21 +56,21 @@ class Survivors(EtcdClient):
         return await etcd.agreed_members(target, pods)
 
     async def members_by_any(self, target: ReplacementTarget) -> list[Member]:
-        """The member list as one survivor tells it: enough where a wrong answer does no harm."""
+        """Return one survivor's member list. Use it only where an outdated list does no harm."""
         return parse_members(output_of("etcdctl member list", await self.run_in_any(target, MEMBER_LIST)))
 
     async def alarms(self, target: ReplacementTarget) -> list[Alarm]:
-        """The alarms of the whole cluster, as one survivor tells them."""
+        """Return the alarms of the whole cluster, according to one survivor."""
         return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(target, ALARM_LIST)))
 
     async def may_serve(self, place: Place, pod: Object) -> bool:
-        """Whether a pod's own member answers; one whose container runs and that cannot be asked may serve, too.
+        """Whether the pod's member may be serving: it answers, or its container runs and cannot be queried.
 
-        `NotSent` where this worker has no turn to ask: that says nothing of it.
+        Raises `NotSent` if the worker could not send the request, which proves nothing about the member.
         """
         if not container_runs(pod, place.container):
             return False
-        for _ in range(ASKED_TIMES):
+        for _ in range(STATUS_TRIES):
             try:
                 await self.status(place, pod["metadata"]["name"])
             except CommandFailed:
@@ -85,7 +85,7 @@ class Survivors(EtcdClient):
         return True
 
     async def answers(self, target: ReplacementTarget, survivor: Survivor, *, seconds: float) -> bool:
-        """Whether the pinned member answers a survivor; one that is dead costs the whole time."""
+        """Whether the failed member answers a probe from this survivor. A dead member costs the whole timeout."""
         for url in target.client_urls:
             try:
                 status = await self.status(target, survivor.pod, endpoint=url, seconds=seconds)
@@ -96,11 +96,12 @@ class Survivors(EtcdClient):
         return False
 
     async def must_still_fail(self, target: ReplacementTarget, *, seconds: float) -> None:
-        """Probe the failed member until the time is over; `Recovered` where it answers.
+        """Probe the failed member for `seconds`; raise `Recovered` if it answers.
 
-        The last probe ends with the time, and no sooner: a member that is about to recover must be seen to.
+        The last probe does not end before the period does, so that a member that recovers at the last moment is
+        noticed.
         """
-        if target.is_proved_wrong:  # it answers, and its data does not become right by waiting
+        if target.is_proved_wrong:  # the member answers, but waiting cannot correct its data
             await self.must_be_healthy(target)
             return
         until = time.monotonic() + seconds
@@ -117,12 +118,12 @@ class Survivors(EtcdClient):
             await asyncio.sleep(pause_before_next_probe(probes, took, left))
 
     async def must_not_have_recovered(self, target: ReplacementTarget, *, seconds: float) -> None:
-        """Probe once before the eviction, unless the member is replaced for its data and not for its silence."""
+        """Probe once before the eviction, unless the member is replaced for wrong data and so may answer."""
         if not target.is_proved_wrong:
             await self.must_be_silent(target, seconds=seconds)
 
     async def must_be_silent(self, target: ReplacementTarget, *, seconds: float) -> None:
-        """Probe the pinned member once from every survivor; `Recovered` where it answers one."""
+        """Probe the failed member once from every survivor; raise `Recovered` if it answers any probe."""
         answered = await gather(
             *(self.answers(target, survivor, seconds=seconds) for survivor in target.survivors)
         )
@@ -130,7 +131,7 @@ class Survivors(EtcdClient):
             raise Recovered(f"member {target.member_name} ({target.member_id}) answers again")
 
     async def must_be_healthy(self, target: ReplacementTarget) -> None:
-        """Every survivor is the member of the plan, has a leader and answers; `NotYet` where it may soon."""
+        """Check that every survivor answers, has a leader and has the planned id; `NotYet` if that may be temporary."""
         pods = pods_of_survivors(target)
         health = await read_statuses(
             await self.having_asked_through(target, pods[0], ENDPOINT_STATUS), target, pods
@@ -147,12 +148,12 @@ class Survivors(EtcdClient):
 
 
 def pods_of_survivors(target: ReplacementTarget) -> list[str]:
-    """The pods in which the survivors are asked."""
+    """Return the names of the survivors' pods."""
     return [survivor.pod for survivor in target.survivors]
 
 
 def container_runs(pod: Object, container: str) -> bool:
-    """Whether the container runs right now: one that crashes again and again is `Running` as a pod."""
+    """Whether the container is running now. The pod's phase is no evidence: it is `Running` in a crash loop too."""
     statuses = (pod.get("status") or {}).get("containerStatuses") or []
     return any(
         status["name"] == container and "running" in (status.get("state") or {}) for status in statuses
@@ -160,25 +161,25 @@ def container_runs(pod: Object, container: str) -> bool:
 
 
 def next_probe(left: float) -> float:
-    """How long the next probe may wait for an answer, so that probes of one length fill what is left; in seconds."""
+    """Return the next probe's timeout in seconds, chosen so that equally long probes fill the time `left`."""
     more = max(1, math.ceil(left / PROBE_SECONDS))
     return round(max(LAST_PROBE_SECONDS, left / more), 1)
 
 
 def last_probe(seen: datetime, now: datetime) -> float:
-    """How long the eviction's own probe may wait for an answer: what the watch, that ended when `seen`, has left to it.
+    """Return the timeout in seconds of the eviction's own probe: the rest of the watch that ended at `seen`.
 
-    A second at least, since a member under load answers late; in seconds.
+    The timeout is at least a second, since a member under load answers slowly.
     """
     left = LEFT_TO_EVICTION_SECONDS - (now - seen).total_seconds()
     return round(min(max(LAST_PROBE_SECONDS, left), LEFT_TO_EVICTION_SECONDS), 1)
 
 
 def pause_before_next_probe(probes: int, took: float, left: float) -> float:
-    """How long to wait for the next probe, so that they are spread evenly and the last one ends just after the time.
+    """Return the pause in seconds that spreads the probes evenly, with the last probe ending just after `left`.
 
-    There were `probes`, and the last one took as long as the next one will: a dead member costs it its whole time.
-    All in seconds.
+    `probes` is the number of probes so far. The next probe is assumed to take as long as the last probe `took`, since a
+    probe of a dead member always takes its whole timeout.
     """
     more = max(FEWEST_PROBES - probes, 1, int((left + PROBE_PAUSE_SECONDS) / (took + PROBE_PAUSE_SECONDS)))
     return max(0.0, left / more - (took if more > 1 else 0.9 * took))

@@ -1,4 +1,4 @@
-"""Edits the StatefulSet, and gives its update strategy back where that restarts no member that serves."""
+"""Edits the etcd StatefulSet, and restores its update strategy if that does not restart a serving member."""
 
 from collections.abc import Callable
 
@@ -21,17 +21,18 @@ OBSERVED_SECONDS = 30.0
 
 
 class StatefulSetTemplate:
-    """The template of one user cluster's etcd pods, and who rolls it out."""
+    """The pod template and the update strategy of an etcd StatefulSet."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
         self._survivors = Survivors(tools)
 
     async def restore_strategy(self, permit: ChangePermit, target: ReplacementTarget) -> list[str]:
-        """The strategy as it was, unless a rollout would restart a member that serves; returns the pods of those.
+        """Restore the original update strategy, unless its rollout would restart serving members; return their pods.
 
-        The controller asks no etcd before it restarts a pod: survivors that were re-created meanwhile, or whose
-        template somebody has changed, and the failed one where it serves again with our flag.
+        The StatefulSet controller restarts outdated pods without regard to etcd's health. Those can be survivors that
+        were re-created meanwhile or whose template somebody has changed, and the failed member if it serves again with
+        the edited flag.
         """
         stateful_set = await read_stateful_set(self._tools, target)
         if not strategy_back(stateful_set, target):
@@ -61,7 +62,7 @@ class StatefulSetTemplate:
         found: Object | None = None,
         waits: bool = True,
     ) -> Object:
-        """Patch the StatefulSet of the plan, and wait until its controller has seen it, unless a later step does."""
+        """Patch the target's StatefulSet, and with `waits` wait until its controller has observed the change."""
 
         def decide(found: Object | None) -> Patch:
             return change(must_be_pinned(found, target))
@@ -76,9 +77,10 @@ class StatefulSetTemplate:
         return edited
 
     async def wait_until_observed(self, changed: Object, target: ReplacementTarget) -> Object:
-        """Return the StatefulSet once its controller has seen what was read; that takes no request if it has.
+        """Return the StatefulSet once its controller has observed the generation of `changed`.
 
-        Only then its status names the revision of the pods.
+        Only then does its status name the revision that the pods should have. No request is sent if `changed` is
+        observed already.
         """
         generation = changed["metadata"]["generation"]
         observed = await self._tools.cluster.wait_for(

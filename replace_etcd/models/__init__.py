@@ -1,20 +1,21 @@
-"""Every model that crosses a process boundary.
+"""The pydantic models that cross a process boundary. Their field names are stored JSON, and cannot be renamed.
 
-Inputs refuse unknown fields, so that a misspelt one is not silently ignored. Results and orders ignore them, so that a
-worker of the next version can read what this one wrote (docs/contract.md, Names).
+User input (`Input`) rejects unknown fields, so that a misspelt field is not silently ignored. Step inputs and results
+(`Message`) ignore unknown fields, so that workers of different releases can read each other's data (docs/contract.md,
+Names).
 """
 
 from pydantic import BaseModel, ConfigDict, Field
 
 
 class Input(BaseModel):
-    """Something that a person or a tool sends; unknown fields are refused."""
+    """The base of models that a person or a tool sends. Unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
 class Message(BaseModel):
-    """Something that one part of replace-etcd sends to another; unknown fields are ignored."""
+    """The base of models that one part of replace-etcd sends to another part. Unknown fields are ignored."""
 
     model_config = ConfigDict(
         extra="ignore", frozen=True, validate_by_name=True, validate_by_alias=True, serialize_by_alias=True
@@ -22,9 +23,9 @@ class Message(BaseModel):
 
 
 class Successor(Message):
-    """A run that continues earlier ones, and the first run ids of those.
+    """The base of models that list the earlier runs which a run has taken over, by their first run ids.
 
-    On the wire and in every record the field is called `heir_of`.
+    In JSON, including the record, the field is called `heir_of`.
     """
 
     previous_run_ids: list[str] = Field(default=[], alias="heir_of")

@@ -1,7 +1,7 @@
-"""Takes advice apart again where it has travelled as text, so that each command can have a line of its own; pure.
+"""Splits a remedy that was passed as text, so that each command can be printed on its own line. No I/O here.
 
-`Check.way_out`, the message of a failed step and `left` are released as text: a sentence, a colon, and commands between
-semicolons (`WayOut.__str__`). A command may have a semicolon of its own, but only in quotes.
+`Check.way_out`, the message of a failed step and the entries of `left` have a public text format: a sentence, a colon,
+and commands separated by semicolons (`WayOut.__str__`). A semicolon inside a command must be quoted.
 """
 
 import re
@@ -15,7 +15,7 @@ _NEXT_LINE = re.compile(rf"; |\n|(?<=:) (?={_PROGRAMS})")
 
 
 def way_out_of(check: Check) -> WayOut:
-    """Return the way out from which the check was made."""
+    """Rebuild the structured remedy from a check's text and commands."""
     if not check.commands:
         return WayOut(sentence=check.way_out)
     sentence, _, afterwards = check.way_out.partition(f": {'; '.join(check.commands)}")
@@ -23,7 +23,7 @@ def way_out_of(check: Check) -> WayOut:
 
 
 def lines_of(text: str) -> list[str]:
-    """Return a line for each thought and for each command; the sentence before a command keeps its colon."""
+    """Split a text into one line for each clause and each command. A sentence before a command keeps its colon."""
     lines, start = [], 0
     while start < len(text):
         command = _COMMAND.match(text, start)
@@ -34,12 +34,12 @@ def lines_of(text: str) -> list[str]:
 
 
 def is_command(line: str) -> bool:
-    """Whether one of `lines_of` is a command."""
+    """Whether a line from `lines_of` is a command."""
     return _COMMAND.fullmatch(line) is not None
 
 
 def printable(text: str) -> str:
-    """Return foreign text, such as a line of a log, with its control characters written out: a terminal obeys them."""
+    """Escape the control characters in untrusted text, such as a log line, since a terminal would interpret them."""
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)

@@ -1,4 +1,4 @@
-"""The events of one run, of which the audit consists. Pure, because workflows create them."""
+"""The events that the audit stores for each run. No I/O here, because workflow code creates the events."""
 
 from datetime import datetime
 from enum import StrEnum
@@ -13,24 +13,24 @@ from replace_etcd.models.result import Outcome
 class EventKind(StrEnum):
     """What can happen to a replacement."""
 
-    REQUESTED = "requested"  # by whom, as far as a token proves it; written by the API
-    ALERT = "alert"  # a later alert about a run that an alert has started
+    REQUESTED = "requested"  # written by the API, with the requester that the token proves
+    ALERT = "alert"  # a further alert about a run that an alert has started
     STARTED = "started"
     PLANNED = "planned"
-    ASKED = "asked"  # it waits for an approval, or for a decision during a hold
+    ASKED = "asked"  # the run waits for an approval, or for a decision during a hold
     APPROVED = "approved"
     DECLINED = "declined"
     RESOLVED = "resolved"
     NODE_CONFIRMED_DOWN = "node_confirmed_down"
     ABORTED = "aborted"
     STOP_REQUESTED = "stop_requested"
-    REJECTED = "rejected"  # an answer that the run refused; only the API knows of it
+    REJECTED = "rejected"  # the run rejected an answer; written by the API
     STEP = "step"
     FINISHED = "finished"
-    INTERRUPTED = "interrupted"  # the run was ended from outside: what was found and restored
+    INTERRUPTED = "interrupted"  # the run was terminated externally; lists what was found and restored
 
 
-# What people can answer while it waits for them, or request at any time.
+# The events that record a person's action: an answer to a waiting run, or a request to stop.
 ANSWERS = (
     EventKind.APPROVED,
     EventKind.DECLINED,
@@ -42,9 +42,9 @@ ANSWERS = (
 
 
 class AuditEvent(Message):
-    """One event of one run; its `key` is unique within the run, so that a repeat is recognised.
+    """One event of one run. Its `key` is unique within the run, so that a duplicate is recognised.
 
-    `user_cluster`, `replica`, `incident` and `outcome` are set if the event has them: lists are filtered by them.
+    `user_cluster`, `replica`, `incident` and `outcome` are set if they apply to the event, and serve to filter lists.
     """
 
     run_id: str
@@ -57,5 +57,5 @@ class AuditEvent(Message):
     incident: str | None = None
     outcome: Outcome | None = None
     admin_cluster: str = Field(default="", exclude_if=lambda name: not name)
-    """Empty for one without a name."""
+    """The name of the admin cluster; empty if it has no name."""
     data: dict[str, Any] = {}

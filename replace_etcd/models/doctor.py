@@ -1,4 +1,4 @@
-"""What `doctor` asks the worker, and the worker's answer."""
+"""The request that the `doctor` command sends to a worker, and the worker's answer."""
 
 from datetime import datetime
 
@@ -14,13 +14,13 @@ ID_PREFIX = "diagnose-worker."
 
 
 class DoctorRequest(Input):
-    """The input of `DiagnoseWorker`; empty: only the checks that do not depend on a user cluster."""
+    """The input of `DiagnoseWorker`. Without `user_cluster`, only the checks that need no user cluster run."""
 
     user_cluster: Namespace | None = Field(default=None, description="check this user cluster, too")
 
 
 class DoctorResult(StepResult):
-    """The result of the step."""
+    """The result of the step that runs the checks, with the worker's host name and version."""
 
     checks: list[Check] = []
     host: str = ""

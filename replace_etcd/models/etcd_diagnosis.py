@@ -1,4 +1,7 @@
-"""What is wrong with an etcd, and what cures it. `survey`, `doctor`, `plan` and every wait report this one model."""
+"""The diagnosis of an etcd cluster: the cause of each failure, and its cure.
+
+`survey`, `doctor`, `plan` and every waiting step report this same model.
+"""
 
 from enum import StrEnum
 
@@ -7,18 +10,18 @@ from replace_etcd.models.way_out import WayOut
 
 
 class Cure(StrEnum):
-    """What helps a member, or a whole etcd."""
+    """The kind of action that a member, or a whole etcd cluster, needs."""
 
     NONE_NEEDED = "none_needed"
     REPLACE = "replace"
     REPAIR = "repair"
     """The data may be intact, and a new member would meet the same problem: a replacement is refused."""
     WAIT = "wait"
-    """A pod starts or ends, so the evidence is not conclusive yet."""
+    """A pod is starting or terminating, so the evidence is not conclusive yet."""
     RESTORE = "restore"
-    """No majority follows one leader."""
+    """The quorum is lost: no majority follows one leader. The cluster has to be restored."""
     UNKNOWN = "unknown"
-    """The members could not be asked."""
+    """The members could not be queried."""
 
 
 class Cause(StrEnum):
@@ -59,7 +62,7 @@ class Cause(StrEnum):
 
     @property
     def cure(self) -> Cure:
-        """What helps a member that has failed for this reason."""
+        """The kind of action that a member needs if it has failed for this cause."""
         if self in _CURED_BY_REPLACEMENT:
             return Cure.REPLACE
         if self in (Cause.STARTING, Cause.BUSY, Cause.TERMINATING):
@@ -81,7 +84,7 @@ class MemberDiagnosis(Message):
     finding: str
     """A clause that follows the pod's name, and quotes Kubernetes or etcd: "crashes: its log is damaged (...)"."""
     way_out: WayOut | None = None
-    """What repairs the cause, if a replacement does not."""
+    """The remedy, if a replacement does not cure the cause."""
     log: list[str] = []
     """The last lines of the container's log, where no known message explains the failure."""
 
@@ -90,14 +93,14 @@ class MemberDiagnosis(Message):
 
 
 class EtcdDiagnosis(Message):
-    """The failed members of one etcd, and what cures the etcd."""
+    """The failed members of one etcd cluster, and the cure for the cluster."""
 
     cure: Cure
     summary: str
-    """What is wrong, how the other members are, and whether a replacement cures it."""
+    """The problem, the state of the other members, and whether a replacement cures the problem."""
     failed: list[MemberDiagnosis] = []
     way_out: WayOut | None = None
-    """What to do, if that is not a replacement."""
+    """The remedy, if the cure is not a replacement."""
 
     def of(self, pod: str) -> MemberDiagnosis | None:
         """Return the diagnosis of a pod's member; None if that member has not failed."""

@@ -1,7 +1,7 @@
-"""The input and result of `RestoreInterruptedReplacement`, and of its steps.
+"""The inputs and results of the janitor workflow `RestoreInterruptedReplacement` and of its steps.
 
-One model of a record serves the search, the result and the audit. So a sweep shows every record, also those that were
-left alone, and why.
+`Restored` describes a record in the search, in the result and in the audit. So a sweep lists every record, including
+the records that it did not touch, with the reason.
 """
 
 from datetime import datetime
@@ -22,7 +22,7 @@ ID_PREFIX = "restore-etcd."  # followed by the user cluster, so that Temporal re
 
 
 class RestoreRequest(Input):
-    """The input of `RestoreInterruptedReplacement`; empty: check every record, as the Schedule does."""
+    """The input of `RestoreInterruptedReplacement`. An empty request checks every record, as the Schedule does."""
 
     user_cluster: Namespace | None = Field(default=None, description="restore only this user cluster")
     take_over: FreeText | None = Field(
@@ -34,26 +34,26 @@ class RestoreRequest(Input):
     @model_validator(mode="after")
     def _one_at_a_time(self) -> Self:
         if self.take_over is not None and not (self.take_over.strip() and self.user_cluster):
-            raise ValueError("take_over is a reason, and names one user_cluster")
+            raise ValueError("take_over must be a non-empty reason, and requires user_cluster")
         return self
 
 
 class JanitorAction(StrEnum):
-    """What the record and Temporal together say about a replacement."""
+    """The janitor's verdict on a replacement, from its record and from the state of its run in Temporal."""
 
-    INTERRUPTED = "interrupted"  # its run is closed, and no other continues it
+    INTERRUPTED = "interrupted"  # the run is closed, and no other run continues it
     RUNNING = "running"
-    SUCCEEDED = "succeeded"  # a newer run of the same id is under way, and takes the record over itself
-    CONCLUDED = "concluded"  # the record has an outcome: the next start continues
-    UNKNOWN = "unknown"
-    STUCK = "stuck"  # without progress for too long, but its run is not known to be closed
-    BY_HAND = "by hand"  # a person has taken it over with kubectl
-    UNREADABLE = "unreadable"
-    LOST = "lost"  # somebody else took it over during the check
+    SUCCEEDED = "succeeded"  # a newer run with the same workflow id is open, and will take over the record
+    CONCLUDED = "concluded"  # the record has an outcome; the next start resumes the replacement
+    UNKNOWN = "unknown"  # Temporal does not report the state of the run
+    STUCK = "stuck"  # no progress for too long, but the run is not known to be closed
+    BY_HAND = "by hand"  # a person has taken over the record with kubectl
+    UNREADABLE = "unreadable"  # the ConfigMap is not a valid record
+    LOST = "lost"  # somebody else took over the record during the check
 
 
 class Restored(Message):
-    """One record: what was found, and what was done; `outcome` is set if it was restored."""
+    """What the janitor found in one record, and what it did. `outcome` is set if it restored the replacement."""
 
     user_cluster: str
     verdict: JanitorAction
@@ -66,7 +66,9 @@ class Restored(Message):
     updated_at: datetime | None = None
     outcome: Outcome | None = None
     restored: list[str] = []
+    """The changes that the janitor has undone."""
     left: list[str] = []
+    """The changes that remain in the cluster."""
     steps: list[Step] = []
     reason: str = ""
 
@@ -78,23 +80,23 @@ class RestoreResult(Message):
 
 
 class Search(Message):
-    """The input of the search: one user cluster, or all of them."""
+    """The input of the janitor's search for records: one user cluster, or None for all."""
 
     user_cluster: str | None = None
 
 
 class RecordsFound(StepResult):
-    """The result of the search; `admin_cluster` is the worker's, because a workflow cannot read settings."""
+    """The records that the search found, and the worker's `admin_cluster` setting, which a workflow cannot read."""
 
     records: list[Restored] = []
     admin_cluster: str = ""
 
 
 class TakeOverInput(Message):
-    """The input of taking over a record: its new holder, and the run that it is taken from.
+    """The input of a takeover: `fence` names the record's new holder, and `from_first_run` its current holder.
 
-    `by_hand` is a person's reason, for a run that Temporal does not know to be closed, and for a record with an
-    outcome, which the next start would continue.
+    `by_hand` is a person's reason for the takeover. It is required if Temporal cannot confirm that the run is closed,
+    and if the record has an outcome, since the next start would resume such a replacement.
     """
 
     user_cluster: str
@@ -104,7 +106,7 @@ class TakeOverInput(Message):
 
 
 class TakenOver(StepResult, Successor):
-    """The result: what is needed to restore everything."""
+    """The result of a takeover: the contents of the record that are needed to undo the run's changes."""
 
     target: ReplacementTarget = Field(alias="pins")
     backup: Backup
@@ -112,7 +114,7 @@ class TakenOver(StepResult, Successor):
 
 
 class ProtectInput(Message):
-    """The input of protecting a replacement without progress; `why` is logged."""
+    """The input of the step that re-creates the PodDisruptionBudget of a stuck replacement. `why` is logged."""
 
     user_cluster: str
     why: str

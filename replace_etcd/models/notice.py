@@ -1,4 +1,4 @@
-"""Notifications. Pure, because workflows write them; the worker's settings say where they go."""
+"""Notifications to people. No I/O here: workflow code creates them, and the worker's settings name the receivers."""
 
 from datetime import datetime
 from enum import StrEnum
@@ -6,21 +6,21 @@ from enum import StrEnum
 from replace_etcd.models import Message
 from replace_etcd.models.result import Outcome, one_line
 
-# The replacement is done, or somebody decided to end it and nothing is worse than before: nobody has to be woken.
+# Outcomes that need no action: the member is replaced, or a person ended the run and nothing is worse than before.
 GOOD_ENDS = (Outcome.REPLACED, Outcome.DECLINED, Outcome.CANCELLED, Outcome.PLANNED)
 
 
 class WaitReason(StrEnum):
-    """What a replacement may ask people for."""
+    """Why a replacement waits for a person."""
 
     WAITING_FOR_APPROVAL = "waiting_for_approval"
     HELD = "held"
 
 
 class Notice(Message):
-    """One notification: `event` is what the replacement waits for, or its outcome.
+    """One notification. `event` is the reason why the replacement waits, or its outcome.
 
-    The `key` identifies the notice, so that a receiver recognises a repeat.
+    `key` identifies the notice, so that a receiver can recognise a duplicate.
     """
 
     key: str
@@ -38,12 +38,12 @@ class Notice(Message):
 
     @property
     def has_ended_well(self) -> bool:
-        """Whether nobody has to do anything."""
+        """Whether the replacement has ended with an outcome that needs no action."""
         return self.event in GOOD_ENDS
 
 
 def sentence(notice: Notice) -> str:
-    """Write the notice as one sentence."""
+    """Format the notice as one sentence."""
     what = f"{notice.replica or 'the failed replica'} of {notice.user_cluster}"
     event = f"{what}: {notice.event.value.replace('_', ' ')}"
     incident = f" ({notice.incident})" if notice.incident else ""

@@ -25,19 +25,19 @@ class Phase(StrEnum):
 
 BEFORE_THE_EDIT = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.PROTECTING)
 """Phases in which the template is not edited yet: the edit is the last step of `PROTECTING`."""
-# In these phases a forward step that finds no record fails, and the compensations create it again.
+# In these phases a step fails if the record is missing, and the rollback re-creates the record.
 BEFORE_THE_REMOVAL = (*BEFORE_THE_EDIT, Phase.DRAINING, Phase.SNAPSHOTTING)
 PAST_THE_REMOVAL = (
     *(Phase.REMOVING, Phase.CLEANING, Phase.ADDING, Phase.REJOINING),
     *(Phase.RESTORING, Phase.VERIFYING),
 )
 JOINING = (Phase.ADDING, Phase.REJOINING)
-"""Phases in which the new member may be listed but no voter, while its pod is Ready."""
+"""Phases in which the new member's pod may be Ready although the member is not a voter yet."""
 REJOINED = (Phase.RESTORING, Phase.VERIFYING)
-"""The new member is a voter: everything is being restored."""
+"""Phases in which the new member is a voter, and the temporary changes are undone."""
 _FORWARD = (*BEFORE_THE_REMOVAL, *PAST_THE_REMOVAL)
 
 
 def further(one: Phase, other: Phase) -> Phase:
-    """Return the later of two phases; a hold or a rollback does not count."""
+    """Return the later of two phases. Phases outside the forward sequence, such as a hold, count as earliest."""
     return max(one, other, key=lambda phase: _FORWARD.index(phase) if phase in _FORWARD else -1)

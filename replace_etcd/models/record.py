@@ -1,6 +1,7 @@
-"""The record of a replacement: a ConfigMap in the namespace of the etcd that is being replaced.
+"""The record of a replacement: a ConfigMap in the namespace of the etcd cluster.
 
-It is the lock, the fence, and what a person reads when Temporal is gone.
+The record is the lock against a second replacement, the state of the fence against stale attempts, and the instructions
+for a person if Temporal is lost.
 """
 
 from datetime import datetime
@@ -15,64 +16,71 @@ from replace_etcd.models.result import Outcome
 
 RECORD = "record.json"
 BY_HAND = "what-to-do-by-hand.txt"
-# A person who continues with kubectl writes a name under this key, and no attempt of any run changes anything then.
+# A person who continues with kubectl writes their name under this key. No attempt of any run changes anything after
+# that.
 TAKEN_BY_HAND = "taken-over-by-hand"
-# Before the id of a namespace, which stands for the id of a Temporal cluster that this worker's token may not read.
+# If the worker's token may not read the Temporal cluster's id, the record has the namespace's id, with this prefix.
 NAMESPACE_ID = "namespace "
 
 
 def may_be_same_temporal(one: str, other: str) -> bool:
-    """Whether two ids can mean one Temporal cluster: they are equal, or of different kinds."""
+    """Whether two ids may identify the same Temporal cluster: they are equal, or only one is a namespace's id."""
     return one == other or one.startswith(NAMESPACE_ID) != other.startswith(NAMESPACE_ID)
 
 
 class Record(Successor):
-    """Who replaces which member, how far it is, and until when its newest attempt may send changes.
-
-    `furthest` is the furthest phase, which a hold or a compensation does not lower. `target` and `backup` are what a
-    later run, the janitor or a person needs to restore everything. If the janitor has the record, `interrupted_...` is
-    the run whose changes it restores, which people and the audit know.
-    """
+    """Which run replaces which member, how far it has come, and which attempt may change the cluster."""
 
     temporal_cluster_id: str
     temporal_namespace: str
     workflow_id: str
     first_run_id: str
+    """Identifies the workflow across resets. `run_id` changes with each reset."""
     run_id: str
     generation: int
+    """The sequence number of the step that took the record last."""
     phase: Phase
     furthest: Phase = Phase.PREFLIGHT
+    """The furthest phase reached. Unlike `phase`, it is not changed by a hold or a rollback."""
     attempt: str = ""
+    """The random token of the attempt that holds the record; empty if the record is released."""
     attempt_number: int = 1
+    """Temporal's number of that attempt within its step."""
     until: datetime
+    """The end of the lease: until then, that attempt may send changes."""
     started_at: datetime
     updated_at: datetime
     replica: str
     node: str
     member_id: str
     target: ReplacementTarget | None = Field(default=None, alias="pins")
+    """With `backup` (of the PodDisruptionBudget), lets a later run, the janitor or a person undo the changes."""
     backup: Backup | None = None
     new_member_id: str | None = None
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
+    """Set if the janitor holds the record: the interrupted run, by which people and the audit know the replacement."""
     outcome: Outcome | None = None
+    """Set if the run has ended without deleting the record."""
     reason: str = ""
     by_hand: str = ""
+    """The instructions for continuing by hand. Stored under the ConfigMap key `BY_HAND`, not in the JSON."""
     taken_by_hand: str = ""
+    """The person who has taken over. Stored under the ConfigMap key `TAKEN_BY_HAND`, not in the JSON."""
 
     @property
     def chain(self) -> tuple[str, str, str, str]:
-        """The workflow, over all its resets, in the Temporal that runs it."""
+        """The identity of the workflow across resets: Temporal cluster, namespace, workflow id and first run id."""
         return (self.temporal_cluster_id, self.temporal_namespace, self.workflow_id, self.first_run_id)
 
     def belongs_to(self, temporal: str, namespace: str, workflow_id: str, first_run_id: str) -> bool:
-        """Whether it is the record of this workflow; the worker's token may have changed since it was written."""
+        """Whether the record belongs to this workflow, even if the worker's Temporal token has changed meanwhile."""
         known = (self.temporal_namespace, self.workflow_id, self.first_run_id)
         same = may_be_same_temporal(self.temporal_cluster_id, temporal)
         return same and known == (namespace, workflow_id, first_run_id)
 
     def to_data(self) -> dict[str, str]:
-        """Return the data of the ConfigMap: one key for programs, one for people, one with which people take over."""
+        """Return the ConfigMap's data: the JSON, the instructions, and the name of a person who has taken over."""
         taken = {TAKEN_BY_HAND: self.taken_by_hand} if self.taken_by_hand else {}
         for_people = {"by_hand", "taken_by_hand"}
         return {RECORD: self.model_dump_json(exclude=for_people, indent=1), BY_HAND: self.by_hand} | taken

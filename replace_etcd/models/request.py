@@ -1,4 +1,4 @@
-"""The input of a replacement: one JSON object, of which two fields are enough."""
+"""The input of a replacement, and the arguments of the updates that people send to a running replacement."""
 
 from datetime import timedelta
 from enum import StrEnum
@@ -43,7 +43,8 @@ class PdbMode(StrEnum):
 class DrainMode(StrEnum):
     """Whether the whole node is drained, as in the runbook, or only the failed replica is evicted.
 
-    `auto` drains it for the etcd that the runbook is about, and nowhere else: others share their nodes.
+    `auto` drains the node only for the kind of etcd that the runbook covers. Other kinds share their nodes with other
+    workloads.
     """
 
     AUTO = "auto"
@@ -52,7 +53,7 @@ class DrainMode(StrEnum):
 
 
 class Limits(Input):
-    """How long a replacement waits for what it does not control (ISO 8601 durations or seconds)."""
+    """How long a replacement waits for people and for the cluster (ISO 8601 durations or seconds)."""
 
     approval: Limit = timedelta(hours=24)
     hold: Limit = timedelta(hours=72)
@@ -63,8 +64,9 @@ class Limits(Input):
 class ReplacementRequest(Input):
     """The input of `ReplaceEtcdReplica`.
 
-    `failed_replica` may be omitted: then the one failed member is found, or the run is refused. So may `stateful_set`:
-    then it is the named replica's, that of the worker's settings, or the only one with etcd.
+    Without `failed_replica`, the preflight finds the failed member, and refuses unless there is exactly one. Without
+    `stateful_set`, it uses the StatefulSet of the named replica, the StatefulSet in the worker's settings, or the only
+    etcd StatefulSet in the namespace.
     """
 
     user_cluster: Namespace = Field(description="namespace of the user cluster in the admin cluster")
@@ -111,7 +113,7 @@ class ReplacementRequest(Input):
 
     @property
     def drain_mode(self) -> DrainMode:
-        """What is asked for: `auto` unless the request says it, though its schema keeps the default of the release."""
+        """The effective drain mode: `auto` unless the request sets `drain`, whose schema keeps its released default."""
         return self.drain if "drain" in self.model_fields_set else DrainMode.AUTO
 
 

@@ -23,7 +23,7 @@ class Outcome(StrEnum):
 
 
 class Snapshot(Message):
-    """The file of a survivor's snapshot, and what was checked of it; never its content."""
+    """Where a survivor's snapshot is stored, and its verified size, checksum and revision. Never its content."""
 
     host: str
     path: str
@@ -34,7 +34,7 @@ class Snapshot(Message):
 
 
 class Step(Message):
-    """One step, for the audit."""
+    """One executed step, as the progress, the result and the audit list it."""
 
     name: str
     summary: str = ""
@@ -46,7 +46,7 @@ class Step(Message):
 
 
 class ReplacementResult(Message):
-    """The result of `ReplaceEtcdReplica`; its errors carry the same model as their only detail."""
+    """The result of `ReplaceEtcdReplica`. If the workflow fails, its error has this model as the only detail."""
 
     outcome: Outcome
     user_cluster: str
@@ -55,7 +55,9 @@ class ReplacementResult(Message):
     new_member_id: str | None = None
     reason: str = ""
     restored: list[str] = []
+    """The changes that the run has undone."""
     left: list[str] = []
+    """The changes and objects that remain in the cluster."""
     cancel_requested: bool = False
     approved_by: str | None = None
     steps: list[Step] = []
@@ -66,14 +68,14 @@ class ReplacementResult(Message):
 
 
 def one_line(reason: str) -> str:
-    """A reason that has a line for each thought, where there is room for one."""
+    """Join a reason of several lines into one line, with semicolons."""
     return "; ".join(reason.replace(":\n", ": ").splitlines())
 
 
 class Progress(Message):
-    """The answer of the query `progress`; `reason` says why it waits, or why it ended.
+    """The answer to the query `progress`. `reason` says why the replacement waits, or why it ended.
 
-    The last four are those of the plan.
+    `diagnosis`, `verdicts`, `actions` and `drained` are copied from the plan.
     """
 
     phase: Phase

@@ -15,41 +15,48 @@ LONG_AGO = datetime.fromtimestamp(0, UTC)
 
 
 class Fence(Successor):
-    """Which run gives an order, and its number, so that a late attempt of an earlier order does not act.
+    """Identifies the run and the step that an attempt belongs to, so that the record can reject a stale attempt.
 
-    `generation` grows with every order of a run; `first_run_id` stays the same when the workflow is reset.
-    `previous_run_ids` are the first runs of those whose record this run has taken over. `furthest` is how far the run
-    has come if its member is removed, for a record that was deleted and is created again during a hold.
-    `restores_all_changes` says whether everything is restored that any run may have changed, and not only what this run
-    knows of. `unsettled` are the earlier orders of this run that did not end with a result, whose changes may still
-    take effect; None if the workflow is of a release that does not tell.
+    `previous_run_ids` are the first run ids of the runs whose record this run has taken over.
     """
 
     workflow_id: str
     first_run_id: str
+    """Stays the same when the workflow is reset, unlike `run_id`."""
     run_id: str
     generation: int
+    """The sequence number of the step within its run."""
     phase: Phase
     furthest: Phase = Phase.PREFLIGHT
+    """The furthest phase, once the member is removed. Needed to re-create a record that was deleted during a hold."""
     restores_all_changes: bool = Field(default=True, alias="every_way_back")
+    """Whether a rollback undoes everything that any earlier run may have changed, not only this run's changes."""
     unsettled: list[int] | None = None
+    """The generations of this run's earlier steps that returned no result, so that their changes may still take effect.
+
+    None if the workflow is of a release that does not track them.
+    """
 
     def has_seen_the_end_of(self, run_id: str, generation: int) -> bool:
-        """Whether an order was given earlier by the same run, and ended with a result: it changes nothing any more."""
+        """Whether the given step is an earlier step of this run that returned a result, and so changes nothing more."""
         if self.unsettled is None or run_id != self.run_id:
             return False
         return generation < self.generation and generation not in self.unsettled
 
     @property
     def is_undisturbed(self) -> bool:
-        """Whether the run goes forward, continues no other, and has seen every earlier order end with a result."""
+        """Whether no earlier step can still be active.
+
+        That is so if every earlier step returned a result, and the run is neither on hold, rolling back, nor the
+        continuation of another run.
+        """
         return (
             self.unsettled == [] and not self.goes_on and self.phase not in (Phase.HELD, Phase.ROLLING_BACK)
         )
 
     @property
     def goes_on(self) -> bool:
-        """Whether the run continues an earlier one: it was reset, or has taken over a record."""
+        """Whether this run continues an earlier run: it was reset, or it has taken over a record."""
         return self.run_id != self.first_run_id or bool(self.previous_run_ids)
 
 
@@ -67,31 +74,35 @@ class BudgetInput(StepInput):
 
 
 class WatchInput(StepInput):
-    """The input of the watch of the failed member; it was silent since then in the preflight, by Temporal's clock."""
+    """The input of the step that checks that the failed member keeps failing."""
 
     silent_since: datetime | None = None
+    """When the preflight found the member unresponsive, by Temporal's clock."""
 
 
 class BudgetDeletionInput(BudgetInput):
-    """The input of the budget's deletion; until then the step before it has watched the member fail."""
+    """The input of the step that deletes the PodDisruptionBudget."""
 
     seen_to_fail_at: datetime | None = None
+    """When the previous step last saw the member fail."""
 
 
 class EvictionInput(WatchInput):
-    """The input of the failed pod's eviction; until then an earlier step has watched the member fail, if any has."""
+    """The input of the step that evicts the failed pod."""
 
     seen_to_fail_at: datetime | None = None
+    """When an earlier step last saw the member fail; None if no step has watched the member."""
 
 
 class UncordonInput(StepInput):
-    """The input of the uncordon; `keeps_it` if no other replacement may have the node yet."""
+    """The input of the step that uncordons the node."""
 
     keeps_it: bool = False
+    """Whether the run keeps its lock on the node, so that no other replacement can take the node yet."""
 
 
 class SnapshotInput(StepInput):
-    """The input of the snapshot; `required` if the run stops without one."""
+    """The input of the snapshot step. With `required`, the run stops if no snapshot directory is set."""
 
     utility_uid: str
     required: bool = False
@@ -120,14 +131,14 @@ class NewMemberInput(StepInput):
 
 
 class NodeDownInput(StepInput):
-    """The input of the deletion of a pod whose node is off, as somebody has confirmed."""
+    """The input of the step that force-deletes the failed pod: who confirmed that its node is off, and why."""
 
     by: str
     reason: str
 
 
 class HoldInput(StepInput):
-    """The input of writing into the record why a replacement is on hold."""
+    """The input of the step that writes the reason for a hold into the record."""
 
     reason: str
 
@@ -149,7 +160,7 @@ class StepResult(Message):
 
 
 class EarlierChanges(StepResult):
-    """How far the run had come that this one is a reset of, with which pins, and whether it can be rolled back."""
+    """After a workflow reset: the earlier run's target, how far that run came, and whether it can be rolled back."""
 
     target: ReplacementTarget = Field(alias="pins")
     can_roll_back: bool = Field(alias="way_back")
@@ -164,7 +175,7 @@ class BackedUp(StepResult):
 
 
 class BudgetDeleted(StepResult):
-    """The result of the budget's deletion; the time is set if the member had to be watched again."""
+    """The result of deleting the PodDisruptionBudget. `seen_to_fail_at` is set if the member was watched again."""
 
     seen_to_fail_at: datetime | None = None
 
@@ -184,7 +195,7 @@ class MembersSeen(StepResult):
 
 
 class MemberRemoved(MembersSeen):
-    """The member is removed; an alarm that it raised may remain."""
+    """The result of the removal. `alarm_stands` is true if an alarm of the removed member is still active."""
 
     alarm_stands: bool = False
 
@@ -196,14 +207,12 @@ class MemberAdded(MembersSeen):
 
 
 class RemovalSettled(StepResult):
-    """Whether a removal that failed may have been sent, and whether all survivors say that it was applied.
-
-    `only_an_earlier_one`: it was not sent, or is lost, but another member was removed before, so nothing can go back.
-    """
+    """After a failed removal step: whether the command may have been sent, and whether all survivors applied it."""
 
     may_be_sent: bool
     is_removed: bool = False
     only_an_earlier_one: bool = False
+    """This removal was not sent or is lost, but another member was removed earlier, so a rollback is impossible."""
 
 
 class SnapshotTaken(StepResult):
@@ -213,13 +222,13 @@ class SnapshotTaken(StepResult):
 
 
 class NodeTaken(StepResult):
-    """Whether the step waited for the node, so that everything has to be checked again."""
+    """The result of locking the node. If the step `waited` for another replacement, the checks must be repeated."""
 
     waited: bool = False
 
 
 class LeftInPlace(StepResult):
-    """The result of steps that may leave something as it is, on purpose."""
+    """The result of a step that may deliberately leave something in the cluster. `left` describes each leftover."""
 
     left: list[str] = []
 
@@ -250,7 +259,7 @@ class NoticeInput(Message):
 
 
 class Undelivered(Message):
-    """The input of `DeliverAudit`: what a run could not deliver before its end."""
+    """The input of `DeliverAudit`: the audit events and notices that a run could not deliver before it ended."""
 
     events: list[AuditEvent] = []
     notices: list[Notice] = []

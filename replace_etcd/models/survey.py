@@ -1,4 +1,4 @@
-"""What `survey` asks the worker, and its answer: the health of every etcd, in few bytes for each."""
+"""The request that the `survey` command sends to a worker, and the answer: a compact health report for each etcd."""
 
 from collections import Counter
 from datetime import datetime
@@ -17,7 +17,7 @@ ID_PREFIX = "survey-etcd."
 
 
 class Health(StrEnum):
-    """What is known of a member."""
+    """The health of a member, as far as the survey could determine it."""
 
     READY = "ready"
     """Its pod is Ready; etcd was not asked."""
@@ -28,7 +28,7 @@ class Health(StrEnum):
 
 
 class Replacement(StrEnum):
-    """What a replacement would say."""
+    """Whether a replacement is needed, and whether it would be accepted."""
 
     NOT_NEEDED = "not_needed"
     POSSIBLE = "possible"
@@ -36,11 +36,11 @@ class Replacement(StrEnum):
     RESTORE = "restore"
     """Too many members have failed: without a quorum, none can be replaced."""
     UNCLEAR = "unclear"
-    """Only a plan can tell."""
+    """The survey cannot decide; `plan` runs the full checks."""
 
     @property
     def in_words(self) -> str:
-        """The answer for people."""
+        """The value as it is shown to people."""
         return {Replacement.REFUSED: "no", Replacement.RESTORE: "no quorum"}.get(
             self, self.value.replace("_", " ")
         )
@@ -57,17 +57,17 @@ class SurveyedMember(Message):
     node: str = ""
     """Empty if there is no pod, or if it is not scheduled."""
     why: str = ""
-    """Why it is not Ready."""
+    """Why the pod is not Ready."""
     since: datetime | None = Field(default=None, description="when its pod stopped being Ready")
 
     @property
     def is_healthy(self) -> bool:
-        """Whether it is known to work."""
+        """Whether the member is known to work."""
         return self.health in (Health.READY, Health.ANSWERS)
 
     @property
     def in_words(self) -> str:
-        """Where it is, and why it is not Ready."""
+        """The pod, its node, and why the pod is not Ready, as text."""
         where = f" on {self.node}" if self.node else ""
         return f"{self.pod}{where}" + (f": {self.why}" if self.why else "")
 
@@ -86,12 +86,12 @@ class SurveyedEtcd(Message):
 
     @property
     def not_healthy(self) -> list[SurveyedMember]:
-        """The members that have failed, or of which nothing is known."""
+        """The members that have failed, or whose health is unknown."""
         return [member for member in self.members if not member.is_healthy]
 
     @property
     def healthy(self) -> str:
-        """How many members are healthy, for people."""
+        """The number of healthy members as text, such as "2 of 3"."""
         return f"{len(self.members) - len(self.not_healthy)} of {len(self.members)}"
 
 
@@ -106,14 +106,14 @@ class SurveyRequest(Input):
 
 
 class SurveyResult(StepResult):
-    """The result of the step."""
+    """The result of the survey step."""
 
     etcds: list[SurveyedEtcd] = []
     """The most endangered first."""
     seen: int = 0
-    """How many there are without the filters `node` and `failed`."""
+    """The number of etcd clusters before the filters `node` and `failed`."""
     not_seen: list[str] = []
-    """What the worker may not read or did not list, and what to do about it."""
+    """A message, with a remedy, for everything that the worker may not read or did not list."""
 
 
 class Survey(Message):
@@ -128,7 +128,7 @@ class Survey(Message):
 
     @property
     def summary(self) -> str:
-        """How many have which answer, for people."""
+        """One line that counts the etcd clusters by whether a replacement is needed and possible."""
         counts = Counter(one.replacement.in_words for one in self.etcds)
         parts = ", ".join(f"{number} {answer}" for answer, number in counts.items())
         return f"{len(self.etcds)} of {self.seen} etcd listed; replacement: {parts or 'none'}"

@@ -1,10 +1,10 @@
-"""Advice as data, so that a test can run the commands that a person is told to run."""
+"""A remedy as structured data, so that tests can run the commands that are recommended to people."""
 
 from replace_etcd.models import Message
 
 
 class WayOut(Message):
-    """What repairs a problem: a sentence, the commands in their order, and what remains to be done after them.
+    """The remedy for a problem: a sentence, the commands in their order, and what remains to be done afterwards.
 
     Each command is one line for a POSIX shell. No command may restart a survivor.
     """

@@ -1,1 +1,1 @@
-"""The record of a replacement, a ConfigMap: lock, fence, phases, and the way on by hand."""
+"""The record of a replacement: a ConfigMap that is its lock, its fence, and the instructions for finishing by hand."""

@@ -13,7 +13,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 def new_record(tools: Toolbox, input: StepInput) -> Object:
-    """Return the ConfigMap of a record that begins with this order."""
+    """Return the ConfigMap manifest of a new record for the run and step in `input`."""
     now, fence, target = datetime.now(UTC), input.fence, input.target
     record = Record(
         temporal_cluster_id=tools.temporal.cluster_id,
@@ -28,7 +28,7 @@ def new_record(tools: Toolbox, input: StepInput) -> Object:
         started_at=now,
         updated_at=now,
         previous_run_ids=fence.previous_run_ids,
-        **pinned_fields(target),
+        **target_fields(target),
     )
     return {
         "apiVersion": "v1",
@@ -38,8 +38,8 @@ def new_record(tools: Toolbox, input: StepInput) -> Object:
     }
 
 
-def pinned_fields(target: ReplacementTarget) -> dict[str, Any]:
-    """Return what the record takes from the newest plan, since the pod may have moved to another node."""
+def target_fields(target: ReplacementTarget) -> dict[str, Any]:
+    """Return the record's fields that come from the target. Each step rewrites them, since the pod may have moved."""
     return {"replica": target.replica, "node": target.node, "member_id": target.member_id, "target": target}
 
 

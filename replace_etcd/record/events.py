@@ -1,7 +1,7 @@
 """Kubernetes Events on the StatefulSet, so that `kubectl describe statefulset kube-etcd` shows the replacement.
 
-There is one for each phase that the record enters, sent in the background. They are for people only: if one is refused
-or not answered, nothing happens.
+An Event is sent in the background for each phase that the record enters. Events are only informational, so a failure to
+create one is ignored.
 """
 
 import asyncio
@@ -20,10 +20,10 @@ from replace_etcd.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"
 ANSWER_WITHIN = 5.0
-LONGEST_MESSAGE = 1024  # of events.k8s.io, which shows the same objects
+LONGEST_MESSAGE = 1024  # the limit of events.k8s.io, which serves the same objects
 
 PHASES = {
-    Phase.WAITING_FOR_NODE: "waits for {node}, which another replacement has",
+    Phase.WAITING_FOR_NODE: "waits for {node}, which another replacement has locked",
     Phase.PROTECTING: "has started: member {member}, on {node}",
     Phase.DRAINING: "evicts {replica} from {node}",
     Phase.SNAPSHOTTING: "takes a snapshot of a survivor",
@@ -40,15 +40,16 @@ WARNINGS = (Phase.HELD, Phase.ROLLING_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INT
 _sending: set[asyncio.Task[None]] = set()
 
 
-def is_news(before: Record, now: Record) -> bool:
-    """Whether the record has entered a phase that people are told of, or is on hold for another reason.
+def deserves_event(before: Record, now: Record) -> bool:
+    """Whether a change of the record deserves an Event: a new phase, or a new reason for a hold.
 
-    Seldom has another replacement the node that a run is to wait for: the step that finds so tells of the wait.
+    Entering and leaving `WAITING_FOR_NODE` does not, because the node is usually free. The step that finds the node
+    locked sends that Event itself.
     """
     if now.phase is Phase.HELD:  # the reason of a hold is written after its phase
         return now.reason != before.reason
-    goes_on = (before.phase, now.phase) == (Phase.WAITING_FOR_NODE, Phase.PROTECTING)
-    return now.phase not in (before.phase, Phase.WAITING_FOR_NODE) and not goes_on
+    leaves_the_wait = (before.phase, now.phase) == (Phase.WAITING_FOR_NODE, Phase.PROTECTING)
+    return now.phase not in (before.phase, Phase.WAITING_FOR_NODE) and not leaves_the_wait
 
 
 def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> None:

@@ -1,12 +1,18 @@
-"""Fencing: an attempt that is late, or that belongs to another run, must not change anything.
+"""Fencing: an activity attempt that is stale, or that belongs to another run, must not change anything.
 
-The record (a ConfigMap in the user cluster's namespace) says which run acts, in which phase and generation, and until
-when its newest attempt may send changes. An attempt takes the record by compare-and-swap, and reads it again right
-before each change. The next attempt (a retry, a compensation) waits until that time has passed, unless the workflow
-has seen the end of the order that the record names (docs/contract.md, Fencing, 1 to 3).
+Temporal may start a retry or a compensation while an earlier attempt is still alive, for example on a suspended worker.
+So the record (a ConfigMap in the user cluster's namespace) names the one attempt that may change the cluster, with its
+run, its step (`generation`) and the end of its lease (`until`). The rules (docs/contract.md, Fencing, 1 to 3):
 
-If no earlier attempt can be alive, a step may defer taking the record to its first change. The compare-and-swap is the
-check of that change then, and a worker that is lost before it leaves no lease to wait for.
+- An attempt takes the record by compare-and-swap. It is stale, and fails with `LockLost`, if the record names a later
+  attempt, a later step or a newer run.
+- Before taking the record, it waits until the previous holder's lease has expired, unless the workflow has received the
+  result of the holder's step.
+- Right before each change, it checks that it still holds the record, and renews a lease that is running out.
+- If no earlier attempt can be alive, it may defer taking the record until its first change. The compare-and-swap then
+  serves as the check for that change, and a worker that dies earlier leaves no lease to wait for.
+
+Steps use `fenced`, at the end of this file, and call `Attempt.check_before_change` before each change.
 """
 
 import asyncio
@@ -32,8 +38,8 @@ from replace_etcd.errors import (
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase, further
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import StepInput
-from replace_etcd.record.config_map import new_record, pinned_fields, record_data
-from replace_etcd.record.events import is_news, send_event
+from replace_etcd.record.config_map import new_record, record_data, target_fields
+from replace_etcd.record.events import deserves_event, send_event
 from replace_etcd.record.ownership import (
     must_know_earlier_changes,
     must_not_be_taken_by_hand,
@@ -43,39 +49,40 @@ from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
 LEASE = timedelta(seconds=30)
-# A change is sent only with this much of the lease left: more than the time limit of any request.
+# A change is sent only if this much of the lease remains, which is more than the timeout of any request.
 LEFT_FOR_A_CHANGE = timedelta(seconds=18)
 GONE = "somebody deleted the record (ConfigMap {namespace}/{name})"
 
 
 class Attempt:
-    """The right of one attempt to change things."""
+    """One activity attempt's hold on the record, which permits the attempt to change the cluster."""
 
     def __init__(self, tools: Toolbox, input: StepInput, *, changes: bool = True) -> None:
-        """Without `changes` it has no lease: nothing that it does late can harm, so the next attempt need not wait."""
+        """With `changes=False` the attempt gets no lease: it is harmless when stale, so no successor waits for it."""
         self._tools = tools
         self._input = input
         self._lease = LEASE if changes else timedelta()
         self.token = uuid.uuid4().hex
+        """Identifies this attempt in the record."""
         self._until = datetime.now(UTC)
         self.namespace_is_gone = False
         self._written: tuple[Object, Record] | None = None
         self._lock = asyncio.Lock()
-        self._unanswered = 0
+        self._changes_in_flight = 0
         self.is_deferred = False
-        """Whether it has yet to take the record, which only the first attempt in an undisturbed run may."""
+        """Whether taking the record is postponed. Only a step's first attempt in an undisturbed run may defer."""
 
     async def check_before_change(self, phase: Phase | None = None) -> None:
-        """Read the record right before a change, or write it; `LockLost` if another attempt has it.
+        """Confirm that this attempt holds the record, and renew the lease if needed; otherwise raise `LockLost`.
 
-        The change counts as under way until `settled` says that it was answered.
+        Call this right before each change. The change counts as in flight until `settled` is called.
 
-        With `phase`, write that phase first. So the record says `removing` before the command is sent, and no longer
-        if the command certainly never started.
+        With `phase`, also write that phase. That is how the record says `removing` before the command is sent, and
+        returns to the earlier phase if the command certainly never started.
         """
         if self.namespace_is_gone:
             return
-        self._unanswered += 1
+        self._changes_in_flight += 1
         async with self._lock:
             if phase is not None:
                 await self._update({"phase": phase, "furthest": phase})
@@ -87,7 +94,7 @@ class Attempt:
                 self._must_be_ours((await self.read())[1])
 
     async def write_down(self, **fields: object) -> None:
-        """Write fields that a later run needs to continue, or to restore things."""
+        """Write fields into the record that a later run needs to resume or to roll back."""
         if self.namespace_is_gone:
             return
         async with self._lock:
@@ -95,33 +102,33 @@ class Attempt:
 
     @property
     def record(self) -> Record:
-        """The record as this attempt has written it last; `LockLost` before it has taken it."""
+        """The record as this attempt last wrote it; `LockLost` if the attempt has not taken the record."""
         if self._written is None:
             raise LockLost("this attempt has not taken the record")
         return self._written[1]
 
     @property
     def furthest(self) -> Phase:
-        """How far the replacement has come; the order of an undisturbed run tells as much as the record."""
+        """The furthest phase reached. While deferred, it comes from the step input, which is then equally current."""
         fence = self._input.fence
         return further(fence.furthest, fence.phase) if self.is_deferred else self.record.furthest
 
     def settled(self) -> None:
-        """Say that a change was answered, in steps that wait for long between changes and may be stopped there."""
-        self._unanswered -= 1
+        """Mark a change as completed, so that a step that is cancelled in a later wait can release the record."""
+        self._changes_in_flight -= 1
 
     @property
     def nothing_under_way(self) -> bool:
-        """Whether no change of this attempt can still take effect."""
-        return not self._unanswered
+        """Whether no change of this attempt is in flight."""
+        return not self._changes_in_flight
 
     async def begin_or_defer(self) -> Record | None:
-        """As `begin` if an earlier attempt may be alive; else None, and the first change takes the record."""
+        """Call `begin` if an earlier attempt may be alive. Otherwise defer to the first change, and return None."""
         self.is_deferred = self._input.fence.is_undisturbed and activity.info().attempt == 1
         return None if self.is_deferred else await self.begin()
 
     async def take_if_deferred(self) -> None:
-        """Take the record without a change: it says the phase, and a late attempt must not end with a result."""
+        """Take the record now if that was deferred, to write the phase and to make a stale attempt fail."""
         async with self._lock:
             if self.is_deferred:
                 await self.begin()
@@ -129,9 +136,10 @@ class Attempt:
     async def begin(
         self, *, keep_phase: bool = False, fields: Mapping[str, object] | None = None
     ) -> Record | None:
-        """Take the record after the lease of its last holder, and write `fields`; return it as it was found.
+        """Take the record by compare-and-swap, and write `fields`. Return the record as it was before.
 
-        None if the namespace is gone and the record with it: nobody can hold it, or change anything there.
+        Waits for the previous holder's lease first. Returns None if the namespace is gone, and the record with it:
+        nothing can be held or changed there.
         """
         must_know_earlier_changes(self._input)
         while True:
@@ -149,29 +157,29 @@ class Attempt:
                 return record
 
     async def wait_for_turn(self) -> tuple[Object, Record]:
-        """Return the record, once no earlier attempt can change anything; `LockLost` if this one is late."""
-        config_map, record = self._as_left() or await self._read_or_create()
-        await self._must_not_be_late(record)
+        """Return the record once no earlier attempt can change anything; `LockLost` if this attempt is stale."""
+        config_map, record = self._cached_record() or await self._read_or_create()
+        await self._must_not_be_stale(record)
         has_ended = self._input.fence.has_seen_the_end_of(record.run_id, record.generation)
-        if not has_ended and record.attempt != self.token:  # its own, if only the answer was lost
+        if not has_ended and record.attempt != self.token:  # own token: only the write's response was lost
             await wait_for_lease_end(record)
         return config_map, record
 
-    def _as_left(self) -> tuple[Object, Record] | None:
-        """Return the record as an earlier order of this run has left it, if this worker has carried that out.
+    def _cached_record(self) -> tuple[Object, Record] | None:
+        """Return this worker's cached copy of the record, if an earlier step of this run wrote it. This saves a read.
 
-        Whoever has written it since has changed its version: then it is not taken, but read.
+        An outdated copy is safe: its resourceVersion fails the compare-and-swap, and the record is then read.
         """
         fence = self._input.fence
-        left = self._tools.records.pop(self._input.target.user_cluster, None)
-        if left is None or left[1].run_id != fence.run_id or left[1].generation >= fence.generation:
+        cached = self._tools.records.pop(self._input.target.user_cluster, None)
+        if cached is None or cached[1].run_id != fence.run_id or cached[1].generation >= fence.generation:
             return None
-        return left
+        return cached
 
     async def end(self) -> None:
-        """Release the record: no change of this attempt is under way any more.
+        """Release the record and end the lease. Call this only if no change of this attempt is in flight.
 
-        Without its token the rest of this attempt cannot use it again.
+        The token is removed from the record, so any later check by this attempt fails.
         """
         self.is_deferred = False
         if self._written is None:
@@ -181,9 +189,10 @@ class Attempt:
             self._tools.records[self._input.target.user_cluster] = self._written
 
     async def end_with_result(self) -> None:
-        """Leave the record to the next order, which tells that this one has ended; the rest of this attempt loses it.
+        """Give up the record after a successful step, without a write. Any later check by this attempt fails.
 
-        For a workflow of an earlier release, which does not tell, it is released.
+        The next step's input shows that this step has returned, so the next step does not wait for the lease. Workflows
+        of earlier releases do not send that information; for them the record is released with `end`.
         """
         self.is_deferred = False
         if self._input.fence.unsettled is None:
@@ -193,7 +202,7 @@ class Attempt:
             self.token, self._until = "", datetime.now(UTC)
 
     async def _update(self, fields: Mapping[str, object], until: datetime | None = None) -> None:
-        """Write fields; the record is read again only if somebody has written it since this attempt did."""
+        """Write fields and renew the lease. After a conflict, read the record again and check that it is still ours."""
         if self.is_deferred:
             await self.begin(fields=fields)
             return
@@ -218,7 +227,7 @@ class Attempt:
         return config_map, Record.from_data(config_map["data"])
 
     async def look(self) -> Record | None:
-        """Read the record without taking it; None if there is none, `LockLost` if somebody else has it."""
+        """Read the record without taking it; None if missing, `LockLost` if another workflow or a person has it."""
         try:
             _, record = await self.read()
         except RecordGone:
@@ -228,43 +237,47 @@ class Attempt:
         return record
 
     def _claim(self, record: Record) -> dict[str, object]:
-        """Return what this attempt writes; a phase after the removal is never set back to one before it."""
+        """Return the fields that take the record. A phase after the removal is never set back to before the removal."""
         fence = self._input.fence
-        kept = record.furthest in PAST_THE_REMOVAL and fence.phase in BEFORE_THE_REMOVAL
+        keeps_phase = record.furthest in PAST_THE_REMOVAL and fence.phase in BEFORE_THE_REMOVAL
         return {
             "attempt": self.token,
             "attempt_number": activity.info().attempt,
             "generation": fence.generation,
             "run_id": fence.run_id,
-            "outcome": None,  # the run that was reset may have had one
-            "phase": record.phase if kept else fence.phase,
+            "outcome": None,  # after a reset, the earlier run may have written an outcome
+            "phase": record.phase if keeps_phase else fence.phase,
             "furthest": further(record.furthest, fence.phase),
-            **pinned_fields(self._input.target),
+            **target_fields(self._input.target),
         }
 
     def _must_be_ours(self, record: Record) -> None:
         must_not_be_taken_by_hand(record)
         if record.attempt != self.token:
             raise LockLost(
-                f"another attempt has the record now: order {record.generation} of {record.workflow_id}"
+                f"another attempt has the record now: step {record.generation} of {record.workflow_id}"
             )
 
-    async def _must_not_be_late(self, record: Record) -> None:
+    async def _must_not_be_stale(self, record: Record) -> None:
+        """Raise `LockLost` if a later attempt, step or run has taken the record.
+
+        Raise `RemovalForgotten` if this run was reset to before a removal that the record shows.
+        """
         must_not_be_taken_by_hand(record)
         self._must_be_of_this_workflow(record)
         fence, info = self._input.fence, activity.info()
         if record.run_id == fence.run_id:
-            late = (record.generation, record.attempt_number) > (fence.generation, info.attempt)
-        else:  # one of the two runs is a reset of the other: the newer one counts
+            is_stale = (record.generation, record.attempt_number) > (fence.generation, info.attempt)
+        else:  # the workflow was reset, and only the newest run may act
             newest = await self._tools.runs.is_newest(fence.workflow_id, fence.run_id)
-            late = info.scheduled_time < record.updated_at if newest is None else not newest
-        if late:
+            is_stale = info.scheduled_time < record.updated_at if newest is None else not newest
+        if is_stale:
             raise LockLost(
-                f"this attempt is late: it belongs to order {fence.generation},"
-                f" and the record is at order {record.generation} ({record.phase.value})"
+                f"stale attempt: it belongs to step {fence.generation},"
+                f" but the run is at step {record.generation} ({record.phase.value})"
             )
-        undoes = fence.phase in (*BEFORE_THE_REMOVAL, Phase.ROLLING_BACK)
-        if record.run_id != fence.run_id and undoes and record.furthest in PAST_THE_REMOVAL:
+        assumes_no_removal = fence.phase in (*BEFORE_THE_REMOVAL, Phase.ROLLING_BACK)
+        if record.run_id != fence.run_id and assumes_no_removal and record.furthest in PAST_THE_REMOVAL:
             raise RemovalForgotten(
                 f"this run was reset to a point before the removal, but the record is at {record.phase.value}"
             )
@@ -277,10 +290,11 @@ class Attempt:
             raise LockLost(f"the record belongs to {record.workflow_id} (first run {record.first_run_id})")
 
     async def _read_or_create(self) -> tuple[Object, Record]:
-        """Read the record; if somebody deleted it, create it again, unless there is nothing to restore yet.
+        """Read the record, and re-create it if somebody deleted it.
 
-        An attempt that has read the cluster already leaves that to the next one: only the record could tell that no
-        later step has changed what it read.
+        A missing record raises `RecordGone` instead in two cases. In a phase before the removal, the step fails and the
+        run rolls back. A deferred attempt has read the cluster already, and only the record could prove that no later
+        step has changed the cluster since; so the next attempt re-creates the record.
         """
         try:
             return await self.read()
@@ -301,9 +315,9 @@ class Attempt:
         return await self.read()
 
     async def _must_still_run(self) -> None:
-        """`LockLost` if this run has ended: the record is missing because the run deleted it at its end.
+        """Raise `LockLost` if this run has ended, in which case the run itself has deleted the record.
 
-        So a worker that was suspended finds out that another one has long done its step, and all later ones.
+        This stops a worker that was suspended while other workers completed its step and all later steps.
         """
         run = Record.from_data(new_record(self._tools, self._input)["data"])
         chain = await self._tools.runs.state_of(run)
@@ -313,6 +327,7 @@ class Attempt:
             raise LockLost("this run has ended, and its record was deleted")
 
     async def _write(self, config_map: Object, record: Record, until: datetime | None = None) -> None:
+        """Compare-and-swap: `Conflict` if the record has changed since `config_map` was read."""
         now = datetime.now(UTC)
         until = until or now + self._lease
         written = record.model_copy(update={"until": until, "updated_at": now})
@@ -323,12 +338,10 @@ class Attempt:
             if error.status != 404:
                 raise
             raise RecordGone(GONE.format(**config_map["metadata"])) from error
-        self._written, self._until = (
-            (replaced, written),
-            until,
-        )  # only now: until the answer it may be another's
+        # Only after the response: until then, the record may belong to another attempt.
+        self._written, self._until = (replaced, written), until
         before = Record.from_data(config_map["data"])
-        if is_news(before, written):
+        if deserves_event(before, written):
             send_event(self._tools, written)
 
 
@@ -340,11 +353,14 @@ class _NamespaceIsGone(Exception):
 async def fenced(
     tools: Toolbox, input: StepInput, *, changes: bool = True, defer: bool = False, writes_phase: bool = True
 ) -> AsyncIterator[Attempt]:
-    """Hold the record for one attempt; `changes` says whether it may change anything in the cluster.
+    """Hold the record for the duration of one activity attempt.
 
-    With `defer` it may be taken only at the first change: for steps that do not read it, nor wait in a new phase.
-    A step without a change takes it at its end then, if it `writes_phase`.
-    After an error it is released, unless a change may still be under way: then its lease has to run out.
+    `changes=False` is for steps that change nothing in the cluster, and need no lease.
+
+    `defer=True` allows taking the record only at the first change. It is for steps that neither read the record nor
+    wait in a new phase. If such a step makes no change, it takes the record at its end, unless `writes_phase` is false.
+
+    After an error the record is released, unless a change may still be in flight: then the lease has to expire.
     """
     attempt = Attempt(tools, input, changes=changes)
     await (attempt.begin_or_defer() if defer else attempt.begin())

@@ -1,4 +1,4 @@
-"""Checks before a run takes the record, or restores something by it."""
+"""Checks that a run makes before it takes the record or rolls back."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -11,20 +11,20 @@ from replace_etcd.step import report_progress
 
 
 def must_know_earlier_changes(input: StepInput) -> None:
-    """`EarlierChangesUnknown` if the run continues an earlier one, but would restore only what it changed itself."""
+    """Raise `EarlierChangesUnknown` if a rollback would undo only this run's changes, and miss an earlier run's."""
     fence = input.fence
     if fence.phase is Phase.ROLLING_BACK and fence.goes_on and not fence.restores_all_changes:
-        raise EarlierChangesUnknown("an earlier run may have changed more than this one knows")
+        raise EarlierChangesUnknown("an earlier run may have made changes that this run does not know of")
 
 
 def must_not_be_taken_by_hand(record: Record) -> None:
-    """`LockLost` if a person continues by hand, by the record's instructions (`replace_etcd.record.by_hand`)."""
+    """Raise `LockLost` if a person has taken over, following the record's instructions (`record.by_hand`)."""
     if record.taken_by_hand:
         raise LockLost(f"{record.taken_by_hand} has taken over the replacement and continues by hand")
 
 
 async def wait_for_lease_end(record: Record) -> None:
-    """Wait until no attempt that held the record can act any more; nothing announces that, so this sleeps."""
+    """Sleep until the lease in the record has expired, so that its holder can no longer change anything."""
     while (left := (record.until - datetime.now(UTC)).total_seconds()) > 0:
         report_progress(f"waiting {left:.0f} s until the lease of the previous attempt ends")
         await asyncio.sleep(min(left, 1.0))

@@ -1,8 +1,8 @@
-"""Restores the edit of the StatefulSet at once if somebody reverts it while a member is missing.
+"""Applies the edit of the StatefulSet again at once if somebody reverts it while a member is missing.
 
-Before the removal, a revert means that the run rolls back. After it, a revert would let the StatefulSet controller
-restart survivors, and each restart would cost the quorum. So `OnDelete` is restored first, then `existing`
-(docs/contract.md, Order, 3).
+The edit sets the update strategy to `OnDelete`, and the initial cluster state to `existing`. Before the removal, a
+revert makes the run roll back. After the removal, a revert would let the StatefulSet controller restart survivors, and
+each restart would lose the quorum. So `OnDelete` is restored first, then `existing` (docs/contract.md, Order, 3).
 """
 
 import asyncio
@@ -32,24 +32,27 @@ from replace_etcd.toolbox import Toolbox
 MISSING_A_VOTER = tuple(phase for phase in PAST_THE_REMOVAL if phase not in REJOINED)
 WATCH_SECONDS = 300.0
 RETRY_SECONDS = 0.5
-NEIGHBOURS_SECONDS = 5.0  # a right to watch Services and ConfigMaps is not needed
+NEIGHBOURS_SECONDS = (
+    5.0  # Services and ConfigMaps are polled, so the worker needs no permission to watch them
+)
 
 
 @asynccontextmanager
 async def guarded_edit(
     tools: Toolbox, attempt: Attempt, target: ReplacementTarget, *, flag: bool = True
 ) -> AsyncIterator[asyncio.Task[None]]:
-    """Restore `OnDelete`, and with `flag` also `existing`, whenever somebody reverts them in this block.
+    """While the block runs, restore `OnDelete`, and with `flag` also `existing`, whenever somebody reverts them.
 
-    `RecordGone` if somebody deletes the record: the next attempt creates it again, and this one may not restore more.
+    Raises `RecordGone` if somebody deletes the record: this attempt may then change nothing, and the next attempt
+    re-creates the record.
     """
     guard = asyncio.create_task(_guard(tools, attempt, target, flag))
     guarded = cast("asyncio.Task[object]", asyncio.current_task())
-    guard.add_done_callback(lambda ended: None if _ended_well(ended) else guarded.cancel())
+    guard.add_done_callback(lambda ended: None if _has_not_failed(ended) else guarded.cancel())
     try:
         yield guard
     except asyncio.CancelledError:
-        if _ended_well(guard):
+        if _has_not_failed(guard):
             raise
         guarded.uncancel()  # the guard has failed and cancelled this task: raise its error
         guard.result()
@@ -63,7 +66,7 @@ async def guarded_edit(
 async def guarded_while_waiting(
     tools: Toolbox, attempt: Attempt, target: ReplacementTarget
 ) -> AsyncIterator[None]:
-    """Guard the edit while a step waits for others, if a member is removed and the new one is no voter yet."""
+    """Guard the edit during a wait, if a member is removed and the new member is not a voter yet."""
     if attempt.namespace_is_gone or attempt.furthest not in MISSING_A_VOTER:
         yield
         return
@@ -71,21 +74,21 @@ async def guarded_while_waiting(
         yield
 
 
-def _ended_well(guard: asyncio.Task[None]) -> bool:
+def _has_not_failed(guard: asyncio.Task[None]) -> bool:
     """Whether the guard is still running, was cancelled, or has lost the record to another attempt."""
     return not guard.done() or guard.cancelled() or guard.exception() is None
 
 
 async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
-    """Guard the StatefulSet, and beside it Service and ConfigMap, so that none waits for another; all end together."""
+    """Guard the StatefulSet, the Service and the ConfigMap copy concurrently. When one guard ends, all end."""
     guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, target, flag))]
     if flag and (service := target.service_to_widen):
-        keep = _keep(
+        keep = _restore_periodically(
             f"Service {service} does not name the new member", partial(name_all_pods, tools, attempt, target)
         )
         guards.append(asyncio.create_task(keep))
-    if needs_copy(target):  # the new member starts with it until its own restart
-        keep = _keep(
+    if needs_copy(target):  # the new member uses the copy until the replacement restarts its pod
+        keep = _restore_periodically(
             f"ConfigMap {target.flag.existing} could not be restored",
             partial(keep_copy, tools, attempt, target),
         )
@@ -100,31 +103,32 @@ async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, fl
         await asyncio.gather(*guards, return_exceptions=True)
 
 
-async def _keep(otherwise: str, make: Callable[[], Awaitable[None]]) -> None:
-    """Make again what the new member needs beside the template, whoever reverts it.
+async def _restore_periodically(error_prefix: str, restore: Callable[[], Awaitable[None]]) -> None:
+    """Call `restore` periodically, to restore a Service or ConfigMap that the new member needs.
 
-    An operator may write the Service after the StatefulSet. What cannot be made again must not end the other guards.
+    An operator may revert the Service later than the StatefulSet. A failure is reported with the prefix `error_prefix`,
+    and does not end the other guards.
     """
     while True:
         try:
-            await make()
+            await restore()
         except RecordGone:
             raise
         except LockLost:
             return
         except (ClusterError, Unreachable, PreconditionFailed) as error:
-            report_progress(f"{otherwise}: {error}")
+            report_progress(f"{error_prefix}: {error}")
         await asyncio.sleep(NEIGHBOURS_SECONDS)
 
 
 async def _guard_stateful_set(
     tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool
 ) -> None:
-    """Watch and restore; an error is no reason to stop, unless this attempt has lost the record."""
+    """Watch the StatefulSet, and restore the edit. Request errors are retried; losing the record ends the guard."""
     while True:
         try:
             await _until_reverted(tools, target, flag)
-            await _put_back(tools, attempt, target, flag)
+            await _restore_edit(tools, attempt, target, flag)
         except NotYet:
             continue  # nobody reverted it during this watch
         except RecordGone:
@@ -142,13 +146,13 @@ async def _until_reverted(tools: Toolbox, target: ReplacementTarget, flag: bool)
         STATEFUL_SET,
         name,
         target.user_cluster,
-        lambda found: bool(_reverted(found, target, flag)),
+        lambda found: bool(_restoring_patch(found, target, flag)),
         seconds=WATCH_SECONDS,
         exists=True,
     )
 
 
-async def _put_back(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
+async def _restore_edit(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
     name = stateful_set_name(target)
     await guarded_patch(
         tools,
@@ -156,7 +160,7 @@ async def _put_back(tools: Toolbox, attempt: Attempt, target: ReplacementTarget,
         STATEFUL_SET,
         name,
         target.user_cluster,
-        change=lambda found: _reverted(found, target, flag),
+        change=lambda found: _restoring_patch(found, target, flag),
     )
     report_progress(
         "somebody reverted the edit of the StatefulSet while a member is missing; it was restored"
@@ -164,14 +168,14 @@ async def _put_back(tools: Toolbox, attempt: Attempt, target: ReplacementTarget,
 
 
 def edit_is_undone(found: Object | None, target: ReplacementTarget) -> bool:
-    """Whether nothing of the edit is there, because it was never made, or was undone completely."""
+    """Whether the StatefulSet has no part of the edit: it was never edited, or is completely restored or gone."""
     if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         return True
     return found["spec"]["updateStrategy"] != ON_DELETE and flag_of(found, target) != target.flag.existing
 
 
-def _reverted(found: Object | None, target: ReplacementTarget, flag: bool) -> Patch:
-    """Return the patch that restores the edit; empty if it is there, or if the StatefulSet is another one."""
+def _restoring_patch(found: Object | None, target: ReplacementTarget, flag: bool) -> Patch:
+    """Return the patch that restores the edit; empty if the edit is intact, or the StatefulSet was re-created."""
     if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         return []
     operations: Patch = []

@@ -1,1 +1,1 @@
-"""A snapshot on its way from a survivor to the worker's disk."""
+"""Transfers an etcd snapshot from a survivor, through the utility Pod, to the worker's disk."""

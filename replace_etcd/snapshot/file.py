@@ -1,8 +1,8 @@
-"""The file format of an etcd snapshot, and the free space that one needs; pure.
+"""The file format of an etcd snapshot, and the free space that a snapshot needs. No I/O here.
 
-etcd appends the SHA-256 of the database to the file. So a file that is 32 bytes longer than a number of whole sectors
-can be checked by itself (https://github.com/etcd-io/etcd/blob/release-3.5/etcdutl/snapshot/v3_snapshot.go,
-hasChecksum).
+etcd appends the SHA-256 of the database to the file. So a file that is 32 bytes longer than a whole number of sectors
+contains its own checksum (`hasChecksum` in
+https://github.com/etcd-io/etcd/blob/release-3.5/etcdutl/snapshot/v3_snapshot.go).
 """
 
 import hashlib
@@ -35,7 +35,7 @@ class TrailingChecksum:
         self._tail = b""
 
     def feed(self, chunk: bytes) -> None:
-        """Take the next chunk."""
+        """Add the next chunk of the file to the checksums."""
         self.size += len(chunk)
         self._whole.update(chunk)
         held = self._tail + chunk
@@ -49,7 +49,7 @@ class TrailingChecksum:
 
     @property
     def is_valid(self) -> bool:
-        """Whether the last 32 bytes are the SHA-256 of all before them."""
+        """Whether the last 32 bytes are the SHA-256 of all preceding bytes."""
         return self.is_present and self._tail == self._content.digest()
 
     @property
@@ -83,5 +83,5 @@ def parse_snapshot_status(output: str) -> SnapshotStatus:
 
 
 def mebibytes(size: int) -> str:
-    """Write a size for people."""
+    """Format a size in bytes as MiB."""
     return f"{size / 2**20:.1f} MiB"

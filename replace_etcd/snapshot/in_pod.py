@@ -1,8 +1,8 @@
-"""The first part of a snapshot: a survivor sends it over the network to the utility Pod, which keeps it in an emptyDir.
+"""The first half of a snapshot's transfer: from a survivor, over the network, to an emptyDir of the utility Pod.
 
-No large file is written in a survivor's pod, because a full volume there costs the quorum. The time limit is inside the
-command, which outlives its connection. So the next attempt first ends the commands of earlier ones, and removes their
-files (docs/contract.md, Fencing, 7).
+No large file is written in a survivor's pod, because a full volume there would lose the quorum. A command outlives its
+exec connection, so each command has its own timeout, and each attempt first kills the commands of earlier attempts and
+removes their files (docs/contract.md, Fencing, 7).
 """
 
 from replace_etcd.cluster import CommandResult, Sink
@@ -61,7 +61,7 @@ exec etcdctl snapshot status "$1" -w json
 
 
 class SnapshotInPod:
-    """The file of one attempt, with the attempt's token in its name."""
+    """One attempt's snapshot file in the utility Pod, named after the attempt's token."""
 
     def __init__(self, tools: Toolbox, input: SnapshotInput, token: str) -> None:
         self._tools = tools
@@ -70,7 +70,7 @@ class SnapshotInPod:
         self.path = f"{SCRATCH}/{token}.db"
 
     async def clean_up(self) -> int:
-        """End the commands of earlier attempts and remove their files; return the free bytes."""
+        """Kill the commands of earlier attempts and remove their files; return the free bytes."""
         command = ["/bin/sh", "-c", PREPARE, "sh", SCRATCH, self._input.utility_uid]
         answer = await self._execute(command, PREPARE_SECONDS)
         if answer.exit_code == NOT_THE_POD:
@@ -82,9 +82,9 @@ class SnapshotInPod:
             raise CommandFailed("df -Pk", answer.exit_code, str(error)) from error
 
     async def reachable_url(self, survivor: Survivor) -> str:
-        """Return the first client URL at which the Pod reaches this member: `snapshot save` would wait for a dead one.
+        """Return the first client URL at which the utility Pod reaches this survivor; `CommandFailed` if none works.
 
-        `CommandFailed` if there is none.
+        The URLs are probed first because `snapshot save` would hang on an unreachable URL.
         """
         if len(survivor.client_urls) == 1:
             return survivor.client_urls[0]
@@ -106,7 +106,7 @@ class SnapshotInPod:
         )
 
     async def save(self, endpoint: str) -> None:
-        """Have a survivor send its database."""
+        """Run `etcdctl snapshot save` against a survivor's client URL."""
         access = access_in_utility_pod(self._input.target, self._tools.settings)
         command = etcdctl(["snapshot", "save", self.path], access, endpoint=endpoint, seconds=SAVE_SECONDS)
         answer = await self._execute(self._limited(command, SAVE_SECONDS), SAVE_SECONDS)

@@ -1,7 +1,7 @@
-"""The second part of a snapshot: the worker receives the file, checks it, and keeps it only if it is complete.
+"""The second half of a snapshot's transfer: the worker receives the file, and keeps it only if it is complete.
 
-It is `NAME.db.part` until its checksum is valid and it is on the disk, so a `NAME.db` is always good. It contains the
-secrets of a user cluster: only the worker's user may read it.
+The file is named `NAME.db.part` until its checksum is valid and it is flushed to disk, so a `NAME.db` is always
+complete. It contains the Secrets of a user cluster, so only the worker's user may read it.
 """
 
 import asyncio
@@ -19,11 +19,11 @@ from replace_etcd.snapshot.file import TrailingChecksum, mebibytes, space_needed
 PRIVATE_FILE, PRIVATE_FOLDER = 0o600, 0o700
 PART = ".part"
 WAITING_SECONDS = 600.0
-"""How often a waiting snapshot shows that it is alive: a record without a change for an hour counts as stuck."""
+"""How often a queued snapshot checks the record: a record without a change for an hour counts as stuck."""
 
 
 class SnapshotOnWorker:
-    """One file that is being received; it is deleted at the end of the block, unless kept. Every call may block."""
+    """A snapshot file being received, deleted at the end of the `with` block unless kept. All calls do blocking I/O."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -42,13 +42,13 @@ class SnapshotOnWorker:
         self._part.unlink(missing_ok=True)
 
     def write(self, chunk: bytes) -> None:
-        """Take the next chunk."""
+        """Append the next chunk to the file."""
         assert self._file is not None  # noqa: S101 - it is open inside the block
         self._file.write(chunk)
         self.checksum.feed(chunk)
 
     def keep(self, description: str) -> None:
-        """Flush the file to the disk, give it its name, and write the description beside it."""
+        """Flush the file to disk, give it its final name, and write the description next to it."""
         assert self._file is not None  # noqa: S101 - it is open inside the block
         _flush(self._file)
         self._close()
@@ -69,7 +69,7 @@ class SnapshotOnWorker:
 
 
 class Transfer:
-    """One snapshot on its way to this worker, from the moment that a survivor is asked for it."""
+    """One snapshot in transit to this worker, with the disk space that is reserved for it."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -83,10 +83,10 @@ class Transfer:
 
 
 class Transfers:
-    """The snapshots of all replacements that this worker receives: a few at a time, each with free space of its own.
+    """Limits how many snapshots this worker receives at once, and reserves disk space for each.
 
-    Hundreds at once would load the API server, through which they come. And together they could fill the disk, although
-    there was enough space for each one.
+    Snapshots pass through the API server, which hundreds at once would overload. And without reservations they could
+    fill the disk together, although each alone would fit.
     """
 
     def __init__(self, settings: Settings) -> None:
@@ -98,7 +98,7 @@ class Transfers:
     async def turn(
         self, directory: Path, while_waiting: Callable[[], Awaitable[None]]
     ) -> AsyncIterator[Transfer]:
-        """Wait for a turn; `while_waiting` is called every few minutes."""
+        """Wait for a free transfer slot, and hold it. `while_waiting` is called every `WAITING_SECONDS`."""
         while True:
             try:
                 await asyncio.wait_for(self._turns.acquire(), WAITING_SECONDS)
@@ -114,7 +114,7 @@ class Transfers:
             self._turns.release()
 
     def refusal(self, transfer: Transfer, db_size: int) -> str:
-        """Reserve the space for a snapshot; return why that is impossible, or nothing."""
+        """Reserve disk space for a snapshot. Return the reason if that is impossible, or an empty string."""
         others = sum(each.missing for each in self._current if each is not transfer)
         transfer.size = db_size
         return worker_side(self._settings, db_size, others)
@@ -124,9 +124,9 @@ Arrival, Arrivals = Transfer, Transfers  # their released names
 
 
 def worker_side(settings: Settings, db_size: int, others: int = 0) -> str:
-    """Return why this worker cannot keep a snapshot of this size; empty if it can, or keeps none.
+    """Return why this worker cannot store a snapshot of this size; empty if it can, or if snapshots are disabled.
 
-    `others` is how many bytes of other snapshots are still to be written.
+    `others` is the number of bytes that other snapshots have still to write.
     """
     directory = settings.snapshot_dir
     if directory is None:
@@ -141,7 +141,7 @@ def worker_side(settings: Settings, db_size: int, others: int = 0) -> str:
 
 
 def space_problem(place: str, free: int, db_size: int) -> str:
-    """Return that there is too little space, with the numbers and the way out; empty if there is enough."""
+    """Return a message with the numbers and the remedy if `free` is too small for the snapshot; otherwise empty."""
     needed = space_needed(db_size)
     if free >= needed:
         return ""
@@ -152,7 +152,7 @@ def space_problem(place: str, free: int, db_size: int) -> str:
 
 
 def folder_for(directory: Path, user_cluster: str, run: str) -> Path:
-    """Return the folder of the user cluster, without incomplete files of this run's earlier attempts."""
+    """Create and return the user cluster's folder, and delete the incomplete files of this run's earlier attempts."""
     folder = directory / user_cluster
     folder.mkdir(mode=PRIVATE_FOLDER, exist_ok=True)
     for incomplete in folder.glob(f"*-{run}-*{PART}"):
