@@ -1,4 +1,4 @@
-"""The worker lists etcd as far as its rights go, and says where they end."""
+"""Discovery lists the etcd StatefulSets that the worker may read, and reports missing permissions."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def discovered(
     may_get: bool = False,
     **settings: Any,
 ) -> DiscoveryResult:
-    """What a worker with these rights finds."""
+    """Run the discovery as a worker with these permissions."""
 
     def allow(allowed: bool) -> None:
         if not allowed:
@@ -72,13 +72,15 @@ async def discovered(
         ({"user_cluster": "tenant"}, [], "no StatefulSet may be read in tenant"),
     ],
 )
-async def test_it_finds_what_it_may_see(given: dict[str, Any], names: list[str], note: str) -> None:
+async def test_lists_the_stateful_sets_that_the_worker_may_read(
+    given: dict[str, Any], names: list[str], note: str
+) -> None:
     found = await discovered(**given)
     assert [one.name for one in found.etcds] == names
     assert [note in each for each in found.not_seen] == [True] * bool(note)
 
 
-async def test_a_fleet_is_cut_to_what_temporal_takes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_list_is_truncated_to_fit_a_temporal_result(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(discovery, "MOST", 1)
     found = await discovered(may_list=(None,))
     assert len(found.etcds) == 1
@@ -97,7 +99,7 @@ async def test_a_fleet_is_cut_to_what_temporal_takes(monkeypatch: pytest.MonkeyP
         (stateful_sets.stateful_set("db"), ""),
     ],
 )
-def test_what_the_worker_does_not_support_is_no(made: Object, why_not: str) -> None:
+def test_unsupported_etcd_is_listed_with_the_reason(made: Object, why_not: str) -> None:
     etcd = read_etcd(made)
     assert etcd is not None
     assert judged(etcd, made).why_not == why_not

@@ -1,4 +1,4 @@
-"""A run that was reset, and whose record is gone, asks the survivors whether there is a way back."""
+"""After a workflow reset without a usable record, the survivors' member lists decide whether a rollback is possible."""
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -36,20 +36,20 @@ def stateful_set(flag: str, strategy: dict[str, str], uid: str = FAILED.stateful
 FENCE = Fence(
     workflow_id="w", first_run_id="first", run_id="the-reset", generation=1, phase=Phase.ROLLING_BACK
 )
-ORDER = StepInput(target=FAILED, fence=FENCE)
+INPUT = StepInput(target=FAILED, fence=FENCE)
 
 
 async def recall(etcd: ScriptedEtcd) -> EarlierChanges:
     activity = EtcdMemberActivities(etcd.tools()).recall_what_was_begun
-    done: EarlierChanges = await ActivityEnvironment().run(activity, ORDER)
+    done: EarlierChanges = await ActivityEnvironment().run(activity, INPUT)
     return done
 
 
-async def test_a_member_that_every_survivor_lists_is_not_removed(etcd: ScriptedEtcd) -> None:
+async def test_rollback_is_possible_if_every_survivor_lists_the_member(etcd: ScriptedEtcd) -> None:
     assert (await recall(etcd)).can_roll_back
 
 
-async def test_a_member_that_is_listed_no_more_is_removed(etcd: ScriptedEtcd) -> None:
+async def test_unlisted_member_counts_as_removed(etcd: ScriptedEtcd) -> None:
     for member in etcd.members:
         member.listed = [10, 12]
     recalled = await recall(etcd)
@@ -57,31 +57,29 @@ async def test_a_member_that_is_listed_no_more_is_removed(etcd: ScriptedEtcd) ->
 
 
 @pytest.mark.parametrize("listed", [[10, 11, 12], [10, 12]])
-async def test_a_record_that_was_written_anew_is_not_believed_against_the_survivors(
+async def test_survivors_take_precedence_over_a_recreated_record(
     etcd: ScriptedEtcd, listed: list[int]
 ) -> None:
-    """Somebody deleted it past the removal, and the claim of the reset wrote one that has nothing behind it."""
+    """Somebody deleted the record after the removal, and the reset run created a new record that shows no progress."""
     tools = etcd.tools()
-    etcd.objects["configmaps", tools.settings.record] = new_record(tools, ORDER)
+    etcd.objects["configmaps", tools.settings.record] = new_record(tools, INPUT)
     for member in etcd.members:
         member.listed = listed
     recalled = await recall(etcd)
     assert (recalled.can_roll_back, recalled.is_removed) == (11 in listed, 11 not in listed)
 
 
-@pytest.mark.parametrize("written_anew", [False, True])
-async def test_where_a_survivor_cannot_be_asked_nobody_can_tell(
-    etcd: ScriptedEtcd, written_anew: bool
-) -> None:
+@pytest.mark.parametrize("recreated", [False, True])
+async def test_removal_is_unknown_if_a_survivor_does_not_answer(etcd: ScriptedEtcd, recreated: bool) -> None:
     tools = etcd.tools()
-    if written_anew:
-        etcd.objects["configmaps", tools.settings.record] = new_record(tools, ORDER)
+    if recreated:
+        etcd.objects["configmaps", tools.settings.record] = new_record(tools, INPUT)
     etcd.members[2].answers = False
     recalled = await recall(etcd)
     assert (recalled.can_roll_back, recalled.is_removed) == (False, False)
 
 
-async def test_a_survivor_that_is_silent_for_a_moment_is_asked_again(etcd: ScriptedEtcd) -> None:
+async def test_briefly_unresponsive_survivor_is_queried_again(etcd: ScriptedEtcd) -> None:
     etcd.members[2].lost = 2
     assert (await recall(etcd)).can_roll_back
 
@@ -94,10 +92,10 @@ async def test_a_survivor_that_is_silent_for_a_moment_is_asked_again(etcd: Scrip
         {STATEFUL_SET: stateful_set(FAILED.flag.original, FAILED.update_strategy)},
     ],
 )
-async def test_where_nothing_of_the_edit_stands_there_is_nothing_to_ask(
+async def test_survivors_are_not_queried_if_the_stateful_set_has_no_edit(
     etcd: ScriptedEtcd, left: dict[tuple[str, str], Object]
 ) -> None:
-    """It was never begun, all of it is back, or the user cluster is another one."""
+    """The StatefulSet was never edited, is completely restored, or was re-created."""
     etcd.objects = left
     assert (await recall(etcd)).can_roll_back
     assert etcd.asked == []

@@ -1,4 +1,4 @@
-"""The step of a survey: what it asks of Kubernetes, and which members it asks themselves."""
+"""The survey step: what it reads from Kubernetes, and which members it queries directly."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def pod(number: int, ready: str) -> Object:
     return {"metadata": metadata, "spec": {"nodeName": "n"}, "status": status}
 
 
-class Cluster:
+class FakeAdminCluster:
     """An admin cluster with one etcd, whose last member is not Ready."""
 
     def __init__(
@@ -86,7 +86,7 @@ class Cluster:
         return answer
 
 
-async def surveyed(cluster: Cluster, **wanted: Any) -> SurveyResult:
+async def surveyed(cluster: FakeAdminCluster, **wanted: Any) -> SurveyResult:
     tools: Any = SimpleNamespace(cluster=cluster, settings=Settings())
     found: SurveyResult = await ActivityEnvironment().run(
         SurveyActivities(tools).survey_etcd, SurveyRequest(**wanted)
@@ -103,10 +103,10 @@ async def surveyed(cluster: Cluster, **wanted: Any) -> SurveyResult:
         (Unreachable("no answer"), Health.UNKNOWN, Replacement.UNCLEAR),
     ],
 )
-async def test_only_a_member_that_runs_without_being_ready_is_asked(
+async def test_only_running_members_that_are_not_ready_are_queried(
     answer: Any, health: Health, replacement: Replacement
 ) -> None:
-    cluster = Cluster(answer)
+    cluster = FakeAdminCluster(answer)
     (etcd,) = (await surveyed(cluster)).etcds
     assert cluster.asked == ["kube-etcd-2"]
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, health]
@@ -125,8 +125,8 @@ async def test_only_a_member_that_runs_without_being_ready_is_asked(
         (Forbidden(403, "Forbidden", "pods/log"), Replacement.POSSIBLE, "its log could not be read"),
     ],
 )
-async def test_the_log_of_a_member_that_crashes_decides(log, replacement, words) -> None:
-    cluster = Cluster()
+async def test_log_of_a_crashing_member_decides_whether_it_can_be_replaced(log, replacement, words) -> None:
+    cluster = FakeAdminCluster()
     cluster.log = log
     crashed = {
         "state": {"waiting": {"reason": "CrashLoopBackOff"}},
@@ -141,8 +141,8 @@ async def test_the_log_of_a_member_that_crashes_decides(log, replacement, words)
     assert any("get of pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
 
 
-async def test_a_member_is_asked_by_the_name_that_its_certificate_has() -> None:
-    """That of kcp names neither 127.0.0.1 nor localhost."""
+async def test_member_is_queried_by_the_name_in_its_certificate() -> None:
+    """The certificate of kcp's etcd lists neither 127.0.0.1 nor localhost."""
 
     def answer(_: str, command: list[str]) -> CommandResult:
         if "--endpoints=https://kube-etcd-2:2379" in command:
@@ -151,18 +151,18 @@ async def test_a_member_is_asked_by_the_name_that_its_certificate_has() -> None:
 
     urls = ("--listen-client-urls=https://0.0.0.0:2379", "--advertise-client-urls=https://$(POD):2379")
     kcp = stateful_set(command=["etcd", *FLAGS, *urls])
-    (etcd,) = (await surveyed(Cluster(answer, etcd=kcp))).etcds
+    (etcd,) = (await surveyed(FakeAdminCluster(answer, etcd=kcp))).etcds
     assert etcd.members[2].health is Health.ANSWERS
 
 
-async def test_a_member_is_asked_by_a_shell_where_its_image_has_no_env() -> None:
+async def test_member_is_queried_through_a_shell_if_its_image_has_no_env() -> None:
     def answer(_: str, command: list[str]) -> CommandResult:
         if command[0] == "env":
             raise OutcomeUnknown('exec: "env": executable file not found in $PATH')
         return CommandResult(STATUS, "", 0)
 
     variables = [POD_NAME, {"name": "ETCDCTL_ENDPOINTS", "value": "https://etcd:2379"}]
-    (etcd,) = (await surveyed(Cluster(answer, etcd=stateful_set(env=variables)))).etcds
+    (etcd,) = (await surveyed(FakeAdminCluster(answer, etcd=stateful_set(env=variables)))).etcds
     assert etcd.members[2].health is Health.ANSWERS
 
 
@@ -171,8 +171,8 @@ async def test_a_member_is_asked_by_a_shell_where_its_image_has_no_env() -> None
 async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
     again: bool, deleted: bool
 ) -> None:
-    """The pod that was created again has no node, and a quota may keep it away: its volume is where it was."""
-    cluster = Cluster()
+    """The re-created pod is unscheduled, or a quota prevents it. The volume's node affinity still names the node."""
+    cluster = FakeAdminCluster()
     cluster.nodes += [] if deleted else [{"metadata": {"name": "gone"}, "status": {}}]
     cluster.last = {"metadata": cluster.last["metadata"], "spec": {}}
     if not again:
@@ -183,16 +183,16 @@ async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
     assert etcd.replacement is Replacement.POSSIBLE
 
 
-async def test_it_says_what_it_may_not_read() -> None:
-    found = await surveyed(Cluster(forbidden=(POD, NODE)))
+async def test_missing_permissions_are_reported() -> None:
+    found = await surveyed(FakeAdminCluster(forbidden=(POD, NODE)))
     assert found.etcds[0].replacement is Replacement.UNCLEAR
     assert found.not_seen[0] == "no pod may be read in tenant: grant the worker list of pods"
     assert "nodes may not be listed" in found.not_seen[1]
 
 
-async def test_it_says_when_not_all_fit_into_the_result(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_truncated_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(survey, "cut", lambda _: [])
-    found = await surveyed(Cluster())
+    found = await surveyed(FakeAdminCluster())
     assert (found.etcds, found.seen) == ([], 1)
     assert found.not_seen[0].startswith("1 more are not listed, the least endangered")
 

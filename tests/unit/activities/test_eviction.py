@@ -1,4 +1,4 @@
-"""The failed pod is evicted only while its member fails: one probe where it was just watched, else the whole time."""
+"""The failed pod is evicted only while its member fails: after a full watch, or one probe if a watch just ended."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -26,15 +26,15 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.DRAINING)
 
 
-class Held:
-    """The right to act."""
+class FakeAttempt:
+    """An attempt that always holds the record."""
 
     async def check_before_change(self) -> None:
         return None
 
 
-class World:
-    """The world of the pins, and who was evicted from it."""
+class EvictionRunner:
+    """Runs the eviction step against a scripted etcd, and records the evicted and the deleted pods."""
 
     def __init__(self) -> None:
         self.etcd = still()
@@ -43,11 +43,11 @@ class World:
         self.target = TARGET
         self.answers = [Eviction(admitted=True)]
         self.recovers = False
-        """After the first request for its eviction, which the API server leaves open then."""
+        """Whether the member answers again after the first eviction request."""
 
     @property
     def probes(self) -> int:
-        """How often the first survivor asked the failed member."""
+        """How often the first survivor probed the failed member."""
         return self.etcd.asked.count("kube-etcd-0 endpoint status")
 
     async def evict(self, *, seen: datetime | None = None, attempt: int = 1) -> None:
@@ -68,22 +68,22 @@ class World:
 
 
 @pytest.fixture(autouse=True)
-def nobody_else(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The record is this attempt's, and the pauses between probes are short."""
+def without_fence(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Bypass the fence, and shorten the pauses between probes."""
 
     @asynccontextmanager
-    async def fenced(*_: object, **_options: bool) -> AsyncIterator[Held]:
-        yield Held()
+    async def fenced(*_: object, **_options: bool) -> AsyncIterator[FakeAttempt]:
+        yield FakeAttempt()
 
     monkeypatch.setattr(node, "fenced", fenced)
     monkeypatch.setattr(survivors, "PROBE_PAUSE_SECONDS", 0.02)
 
 
 async def probed(**how: object) -> int:
-    world = World()
-    await world.evict(**how)  # type: ignore[arg-type]
-    assert world.evicted == ["kube-etcd-1"]
-    return world.probes
+    runner = EvictionRunner()
+    await runner.evict(**how)  # type: ignore[arg-type]
+    assert runner.evicted == ["kube-etcd-1"]
+    return runner.probes
 
 
 async def test_one_more_probe_is_enough_only_right_after_the_member_was_watched() -> None:
@@ -96,74 +96,85 @@ async def test_one_more_probe_is_enough_only_right_after_the_member_was_watched(
 
 @pytest.mark.parametrize("seen", [timedelta(0), None])
 async def test_a_member_that_answers_again_is_not_evicted(seen: timedelta | None) -> None:
-    world = World()
-    world.etcd.members[1].answers = True
+    runner = EvictionRunner()
+    runner.etcd.members[1].answers = True
     with pytest.raises(Recovered):
-        await world.evict(seen=None if seen is None else datetime.now(UTC))
-    assert world.evicted == []
+        await runner.evict(seen=None if seen is None else datetime.now(UTC))
+    assert runner.evicted == []
 
 
 @pytest.mark.parametrize("recovers", [False, True])
-async def test_where_the_budget_has_to_stay_the_failed_pod_is_deleted_after_the_same_checks(
+async def test_pod_is_deleted_after_the_same_checks_if_the_pdb_must_stay(
     recovers: bool,
 ) -> None:
-    world = World()
-    world.target = TARGET.model_copy(update={"is_reconciled": True, "update_strategy": {"type": "OnDelete"}})
+    runner = EvictionRunner()
+    runner.target = TARGET.model_copy(update={"is_reconciled": True, "update_strategy": {"type": "OnDelete"}})
     status = {"desiredHealthy": 2, "observedGeneration": 1}
-    world.etcd.objects[PDB.plural, TARGET.pdb] = {"metadata": {"generation": 1}, "spec": {}, "status": status}
-    world.etcd.members[1].answers = recovers
+    runner.etcd.objects[PDB.plural, TARGET.pdb] = {
+        "metadata": {"generation": 1},
+        "spec": {},
+        "status": status,
+    }
+    runner.etcd.members[1].answers = recovers
     with pytest.raises(Recovered) if recovers else nullcontext():
-        await world.evict()
-    assert (world.evicted, world.deleted) == ([], [] if recovers else [f"{TARGET.replica} {TARGET.pod_uid}"])
+        await runner.evict()
+    assert (runner.evicted, runner.deleted) == (
+        [],
+        [] if recovers else [f"{TARGET.replica} {TARGET.pod_uid}"],
+    )
 
 
 @pytest.mark.parametrize("follows_earlier_removal", [False, True])
-async def test_a_refused_pod_is_deleted_only_after_a_removal(follows_earlier_removal: bool) -> None:
-    world = World()
-    world.target = TARGET.model_copy(update={"follows_earlier_removal": follows_earlier_removal})
-    world.answers = [Eviction(admitted=False, status=429)]
+async def test_pod_whose_eviction_is_refused_is_deleted_only_after_an_earlier_removal(
+    follows_earlier_removal: bool,
+) -> None:
+    runner = EvictionRunner()
+    runner.target = TARGET.model_copy(update={"follows_earlier_removal": follows_earlier_removal})
+    runner.answers = [Eviction(admitted=False, status=429)]
     with nullcontext() if follows_earlier_removal else pytest.raises(ClusterError):
-        await world.evict()
-    assert world.deleted == ([f"{TARGET.replica} {TARGET.pod_uid}"] if follows_earlier_removal else [])
+        await runner.evict()
+    assert runner.deleted == ([f"{TARGET.replica} {TARGET.pod_uid}"] if follows_earlier_removal else [])
 
 
 async def test_a_survivor_that_moved_stops_the_eviction_right_after_the_watch_too() -> None:
-    world = World()
-    del world.etcd.objects[POD.plural, "kube-etcd-0"]
+    runner = EvictionRunner()
+    del runner.etcd.objects[POD.plural, "kube-etcd-0"]
     with pytest.raises(PreconditionFailed):
-        await world.evict(seen=datetime.now(UTC))
-    assert world.evicted == []
+        await runner.evict(seen=datetime.now(UTC))
+    assert runner.evicted == []
 
 
-async def test_an_eviction_that_the_server_leaves_open_is_asked_for_again_after_one_more_probe() -> None:
-    world = World()
-    world.answers.insert(0, Eviction(admitted=False, status=429, undecided=True))
-    await world.evict(seen=datetime.now(UTC))
-    assert world.evicted == ["kube-etcd-1", "kube-etcd-1"]
+async def test_undecided_eviction_is_retried_after_one_more_probe() -> None:
+    runner = EvictionRunner()
+    runner.answers.insert(0, Eviction(admitted=False, status=429, undecided=True))
+    await runner.evict(seen=datetime.now(UTC))
+    assert runner.evicted == ["kube-etcd-1", "kube-etcd-1"]
 
 
-async def test_a_member_that_recovers_while_the_server_looks_is_not_evicted() -> None:
-    """The pod's change that left the answer open may be just that."""
-    world = World()
-    world.recovers = True
-    world.answers.insert(0, Eviction(admitted=False, status=429, undecided=True))
+async def test_member_that_recovers_during_an_undecided_eviction_is_not_evicted() -> None:
+    """The change of the pod that left the eviction undecided may be the member's recovery."""
+    runner = EvictionRunner()
+    runner.recovers = True
+    runner.answers.insert(0, Eviction(admitted=False, status=429, undecided=True))
     with pytest.raises(Recovered):
-        await world.evict(seen=datetime.now(UTC))
-    assert world.evicted == ["kube-etcd-1"]
+        await runner.evict(seen=datetime.now(UTC))
+    assert runner.evicted == ["kube-etcd-1"]
 
 
-async def test_a_conflict_over_the_record_is_no_word_on_the_pod(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is tried again; taken for the pod's, it would end the replacement."""
+async def test_conflict_over_the_record_is_not_mistaken_for_a_conflict_over_the_pod(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The conflict is retried. Mistaken for a conflict over the pod, it would end the replacement."""
 
     async def check_before_change(_: object) -> None:
         raise Conflict(409, "Conflict", "the record has been modified")
 
-    monkeypatch.setattr(Held, "check_before_change", check_before_change)
+    monkeypatch.setattr(FakeAttempt, "check_before_change", check_before_change)
     with pytest.raises(Conflict):
-        await World().evict(seen=datetime.now(UTC))
+        await EvictionRunner().evict(seen=datetime.now(UTC))
 
 
-def test_what_counts_as_just_now() -> None:
+def test_watch_counts_as_recent_for_30_seconds_and_only_in_the_first_attempt() -> None:
     assert seen_just_now(NOW, NOW + timedelta(seconds=29), attempt=1)
     assert not seen_just_now(NOW, NOW + timedelta(seconds=31), attempt=1)
     assert not seen_just_now(NOW + timedelta(hours=1), NOW, attempt=1), "another worker's clock is wrong"
@@ -171,7 +182,7 @@ def test_what_counts_as_just_now() -> None:
     assert not seen_just_now(None, NOW, attempt=1)
 
 
-def test_the_probe_of_the_preflight_is_the_first_where_it_is_fresh() -> None:
+def test_recent_preflight_probe_shortens_the_watch() -> None:
     assert still_to_watch(10, NOW, NOW + timedelta(seconds=3), attempt=1) == 7
     assert still_to_watch(10, NOW, NOW + timedelta(seconds=5.1), attempt=1) == 10, "too long without a probe"
     assert still_to_watch(10, NOW, NOW - timedelta(seconds=1), attempt=1) == 10
@@ -180,7 +191,7 @@ def test_the_probe_of_the_preflight_is_the_first_where_it_is_fresh() -> None:
     assert still_to_watch(0, NOW, NOW + timedelta(seconds=3), attempt=1) == 0
 
 
-async def test_the_end_of_the_watch_is_the_eviction_s_own_probe(
+async def test_watch_leaves_its_last_probe_to_the_eviction(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     watched: list[float] = []
@@ -207,12 +218,14 @@ async def test_the_end_of_the_watch_is_the_eviction_s_own_probe(
         ({"now": None}, 0),
     ],
 )
-def test_what_kubernetes_has_recorded_is_watched_no_more(change: dict[str, Any], seconds: float) -> None:
+def test_failure_time_recorded_by_kubernetes_counts_as_watched(
+    change: dict[str, Any], seconds: float
+) -> None:
     assert recorded_seconds(failed_pod(**change), TARGET, change.get("now", NOW)) == seconds
 
 
 async def test_a_failure_that_kubernetes_has_recorded_costs_no_wait() -> None:
-    """The survivors are asked all the same, before the budget is deleted."""
+    """The survivors are still queried before the PodDisruptionBudget is deleted."""
     etcd = still()
     etcd.objects[POD.plural, TARGET.replica] = failed_pod(since=datetime.now(UTC) - timedelta(seconds=20))
     steps = NodeActivities(etcd.tools(failure_probe_seconds=10))
@@ -228,7 +241,7 @@ def failed_pod(
     state: dict[str, Any] | None = None,
     **_: object,
 ) -> Object:
-    """The pod of the failed member: it crashes again and again."""
+    """The pod of the failed member, in a crash loop."""
     state = {"waiting": {"reason": "CrashLoopBackOff"}} if state is None else state
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": f"{since:%Y-%m-%dT%H:%M:%SZ}"}
     containers = [{"name": TARGET.container, "state": state}]
@@ -237,8 +250,8 @@ def failed_pod(
 
 
 @pytest.mark.parametrize(("ago", "expected"), [(0.0, 1.3), (0.12, 1.2), (0.3, 1.0), (20.0, 1.0), (-5.0, 1.3)])
-def test_the_eviction_s_own_probe_lasts_until_the_time_is_over(ago: float, expected: float) -> None:
-    """A second at least; another worker's clock does not make it longer."""
+def test_last_probe_lasts_until_the_watch_period_ends(ago: float, expected: float) -> None:
+    """The probe lasts at least a second, and another worker's clock skew does not lengthen it."""
     assert survivors.last_probe(NOW - timedelta(seconds=ago), NOW) == expected
 
 
@@ -258,7 +271,7 @@ async def test_the_probes_of_a_watch_share_its_time(
 
     async def must_be_silent(*_: object, seconds: float) -> None:
         probes.append(seconds)
-        await sleep(seconds + 0.15)  # what an exec takes beside
+        await sleep(seconds + 0.15)  # the overhead of an exec
 
     async def must_be_healthy(*_: object) -> None:
         return None
@@ -271,7 +284,7 @@ async def test_the_probes_of_a_watch_share_its_time(
     monkeypatch.setattr(survivors, "PROBE_PAUSE_SECONDS", 0.5)
     await survivors.Survivors(still().tools()).must_still_fail(TARGET, seconds=watched)
     assert probes == expected
-    assert watched <= now < watched + 0.2, "the budget waits no longer than asked"
+    assert watched <= now < watched + 0.2, "the watch takes no longer than configured"
 
 
 @pytest.mark.parametrize("took", [0.05, 1.0, 2.0, 2.1, 2.25, 2.4, 3.0, 3.2, 4.0])
@@ -283,6 +296,6 @@ def test_probes_are_spread_over_the_time_and_the_last_one_ends_with_it(took: flo
             break
         pause = pause_before_next_probe(probes, took, seconds - now)
         now, longest = now + pause, max(longest, pause)
-    assert now <= seconds + max(took / 5, 3 * took - seconds), "the budget waits no longer than asked"
+    assert now <= seconds + max(took / 5, 3 * took - seconds), "the watch takes no longer than configured"
     assert probes >= 3
-    assert longest <= 1.2, "one that comes and goes must not fit in between"
+    assert longest <= 1.2, "a flapping member must not fit between two probes"

@@ -1,4 +1,4 @@
-"""A way back restarts no member that is needed: one that serves again waits for every voter, and is left without."""
+"""A rollback restarts a recovered member only if every voter is healthy and its pod can be rescheduled."""
 
 from typing import Any
 
@@ -23,8 +23,8 @@ FAILED = TARGET.replica
 NODE_OF_FAILED = f"node-of-{FAILED}"
 
 
-class Cluster(ScriptedEtcd):
-    """Three pods of one StatefulSet, each on a node that is schedulable; what is deleted comes back at once."""
+class FakeAdminCluster(ScriptedEtcd):
+    """Three pods of one StatefulSet, each on a schedulable node. A deleted pod is re-created at once."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -38,7 +38,7 @@ class Cluster(ScriptedEtcd):
         return self.objects[kind.plural, name]
 
     async def wait_for(self, kind: Kind, name: str, *_: Any, **__: Any) -> None:
-        """Nothing changes here by itself: what does not hold never will."""
+        """Time out at once if the condition is false, since nothing changes by itself in this fake."""
         holds = _[-1]
         if not holds(self.of(kind, name)):
             raise TimeoutError
@@ -61,14 +61,14 @@ class Cluster(ScriptedEtcd):
         return await super().execute(*place, seconds=seconds)
 
 
-class Held:
+class FakeAttempt:
     """An attempt that holds the record."""
 
     async def check_before_change(self) -> None:
-        """It is held."""
+        """Always succeed."""
 
     def settled(self) -> None:
-        """The answer to a change has come."""
+        """Do nothing."""
 
 
 def pod(name: str, flag: str = "existing", state: str = "running") -> Object:
@@ -100,37 +100,37 @@ FLAG = TARGET.flag.model_copy(
 
 
 @pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What does not pass need not be waited for."""
+def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shorten the waits for conditions that never become true in these tests."""
     monkeypatch.setattr(restart, "COSTS_NOTHING_SECONDS", 0.3)
     monkeypatch.setattr(survivors, "PROBE_PAUSE_SECONDS", 0.0)
 
 
-async def restarted(cluster: Cluster) -> LeftInPlace:
-    activities, held = RestartActivities(cluster.tools()), Held()
+async def restarted(cluster: FakeAdminCluster) -> LeftInPlace:
+    activities, attempt = RestartActivities(cluster.tools()), FakeAttempt()
     target = TARGET.model_copy(update={"flag": FLAG, "node": NODE_OF_FAILED})
     running = cluster.of(POD, FAILED)
 
     @step(attempt=60)
     async def restarting() -> LeftInPlace:
-        return await activities._restart_if_it_costs_nothing(held, target, running, STATEFUL_SET)  # type: ignore[arg-type]
+        return await activities._restart_if_it_costs_nothing(attempt, target, running, STATEFUL_SET)  # type: ignore[arg-type]
 
     return await ActivityEnvironment().run(restarting)
 
 
-def serving() -> Cluster:
-    cluster = Cluster()
+def serving() -> FakeAdminCluster:
+    cluster = FakeAdminCluster()
     cluster.members[1].answers = True
     return cluster
 
 
-async def test_one_that_every_voter_can_spare_is_restarted() -> None:
+async def test_pod_is_restarted_if_every_voter_is_healthy() -> None:
     cluster = serving()
     done = await restarted(cluster)
     assert (cluster.deleted, done.left) == ([f"uid-of-{FAILED}"], [])
 
 
-async def test_where_a_survivor_is_silent_it_is_let_live() -> None:
+async def test_pod_is_not_deleted_if_a_survivor_does_not_answer() -> None:
     cluster = serving()
     cluster.members[2].answers = False
     done = await restarted(cluster)
@@ -138,14 +138,14 @@ async def test_where_a_survivor_is_silent_it_is_let_live() -> None:
     assert "runs with --initial-cluster-state=existing and is not restarted" in done.left[0]
 
 
-async def test_where_its_node_would_not_take_it_back_it_is_let_live() -> None:
+async def test_pod_is_not_deleted_if_it_could_not_be_rescheduled() -> None:
     cluster = serving()
     cluster.of(NODE, NODE_OF_FAILED)["spec"]["unschedulable"] = True
     done = await restarted(cluster)
     assert (cluster.deleted, len(done.left)) == ([], 1)
 
 
-async def test_while_it_serves_no_rollout_may_restart_it() -> None:
+async def test_update_strategy_is_not_restored_if_it_would_restart_the_serving_member() -> None:
     cluster = serving()
     template = {
         "spec": {"selector": {}, "updateStrategy": {"type": "OnDelete"}},
@@ -156,12 +156,12 @@ async def test_while_it_serves_no_rollout_may_restart_it() -> None:
         cluster.of(POD, name)["metadata"]["labels"] = {
             "controller-revision-hash": "1" if name == FAILED else "2"
         }
-    held: Any = Held()
+    attempt: Any = FakeAttempt()
     target = TARGET.model_copy(update={"flag": FLAG, "update_strategy": {"type": "RollingUpdate"}})
-    assert await StatefulSetTemplate(cluster.tools()).restore_strategy(held, target) == [FAILED]
+    assert await StatefulSetTemplate(cluster.tools()).restore_strategy(attempt, target) == [FAILED]
 
 
-async def test_the_cordon_of_this_replacement_is_needed_no_more() -> None:
+async def test_own_cordon_is_lifted_for_the_restart() -> None:
     cluster = serving()
     ours = {HOLDER_PREFIX + TARGET.user_cluster: "cordoned"}
     cluster.objects[NODE.plural, NODE_OF_FAILED] = {
@@ -183,10 +183,10 @@ async def test_the_cordon_of_this_replacement_is_needed_no_more() -> None:
         ("waiting", True, ConnectionLost("container not found"), False),
     ],
 )
-async def test_whoever_cannot_be_asked_may_serve(
+async def test_running_member_that_cannot_be_queried_counts_as_serving(
     state: str, answers: bool, error: ReplacementError | None, serves: bool
 ) -> None:
-    cluster = Cluster()
+    cluster = FakeAdminCluster()
     cluster.members[1].answers, cluster.error = answers, error
 
     @step(attempt=60)
@@ -197,9 +197,9 @@ async def test_whoever_cannot_be_asked_may_serve(
     assert (await ActivityEnvironment().run(asking)).note == str(serves)
 
 
-async def test_whoever_this_worker_has_no_turn_to_ask_is_asked_again() -> None:
-    """It says nothing of the member: a way back would leave what it can put back."""
-    cluster = Cluster()
+async def test_query_that_was_not_sent_is_raised_for_a_retry() -> None:
+    """`NotSent` proves nothing about the member. Without a retry, the rollback would needlessly skip the restart."""
+    cluster = FakeAdminCluster()
     cluster.error = NotSent("the rate limit has no turn")
 
     @step(attempt=60)

@@ -1,4 +1,4 @@
-"""What the preflight makes of a member that was to be removed in its turn, and of the records of such runs."""
+"""How the preflight resumes a replacement whose new member failed too, and needed a second removal."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
 
 CLAIMED = TARGET.model_copy(update={"member_id": "b2", "follows_earlier_removal": True})
-"""b was removed and b2 added, which was lost: the run that is to remove it has claimed the record."""
+"""Member b was removed, and its successor b2 was lost. The run that is to remove b2 has claimed the record."""
 RECORD = record(Phase.HELD, furthest=Phase.REJOINING, target=CLAIMED, member_id="b2", new_member_id="b2")
 
 
@@ -33,7 +33,7 @@ def state_of(found: object, *, is_lost: bool = False) -> PreflightState:
     return state
 
 
-def test_one_that_starts_again_is_waited_for() -> None:
+def test_new_member_that_starts_again_is_waited_for() -> None:
     state = state_of(RECORD)
     state.failed_member = Member(id="b2", name="kube-etcd-1", peer_urls=["https://b"], learner=True)
     resume_with_silent_member(state, state.failed_member)
@@ -41,7 +41,7 @@ def test_one_that_starts_again_is_waited_for() -> None:
 
 
 @pytest.mark.parametrize("furthest", [Phase.REMOVING, Phase.DRAINING])
-def test_a_record_of_an_earlier_release_has_no_way_back_either(furthest: Phase) -> None:
+def test_record_of_an_earlier_release_also_prevents_a_rollback(furthest: Phase) -> None:
     target = TARGET.model_copy(update={"member_id": "b2"})
     state = state_of(record(furthest, target=target, member_id="b2", new_member_id="b2"), is_lost=True)
     state.failed_member = Member(id="b2", name="kube-etcd-1", peer_urls=["https://b"])
@@ -54,7 +54,9 @@ def test_a_record_of_an_earlier_release_has_no_way_back_either(furthest: Phase) 
     [(RECORD, True), (RECORD, False), (None, True)],
     ids=["learner", "voter", "learner without a record"],
 )
-def test_one_that_answers_again_is_not_the_removed_one(recorded: object, learner: bool) -> None:
+def test_new_member_that_answers_again_is_not_mistaken_for_the_removed_member(
+    recorded: object, learner: bool
+) -> None:
     state = state_of(recorded)
     state.members = [
         Member(
@@ -102,7 +104,7 @@ def status(member: Member) -> MemberStatus:
     )
 
 
-def test_by_hand_it_is_removed_too() -> None:
+def test_manual_instructions_include_the_second_removal() -> None:
     lost = CLAIMED.model_copy(update={"volume_to_leave": "pv", "node_uid": "", "node_ready": False})
     found = RECORD.model_copy(update={"target": lost})
     assert "member remove b2" in instructions(found, Settings())

@@ -1,4 +1,4 @@
-"""The utility Pod goes to the failed pod's node, whatever that node is called and whatever it keeps off."""
+"""The utility Pod's manifest, its placement on the failed pod's node, and the messages if it cannot start."""
 
 import os
 import signal
@@ -35,14 +35,14 @@ REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
 DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect": "NoSchedule"}
 
 
-def test_it_ends_when_it_is_told_to_instead_of_waiting_for_its_sleep() -> None:
+def test_pod_exits_at_once_on_sigterm() -> None:
     shell = subprocess.Popen(["/bin/sh", "-c", SLEEP_UNTIL_TERM], start_new_session=True)
     try:
         children = Path(f"/proc/{shell.pid}/task/{shell.pid}/children")
         while not children.read_text():  # the trap is set before the first sleep
             os.sched_yield()
         shell.send_signal(signal.SIGTERM)
-        assert shell.wait(timeout=30) == 0, "it was ended by the signal: as PID 1 it would not be"
+        assert shell.wait(timeout=30) == 0, "SIGTERM must be trapped: PID 1 ignores it otherwise"
     finally:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
@@ -52,7 +52,7 @@ def spec_of(**target: Any) -> Any:
     return utility_pod(TARGET.model_copy(update=target), Settings(), "run", 1)["spec"]
 
 
-def test_it_goes_to_the_node_by_its_name_and_asks_for_no_label_that_the_node_has_not() -> None:
+def test_pod_selects_its_node_by_name_and_only_by_labels_that_the_node_has() -> None:
     spec = spec_of(node="node-2", node_hostname="host-2")
     assert spec["nodeSelector"] == {"kubernetes.io/hostname": "host-2"}
     assert spec_of(node_hostname="")["nodeSelector"] == {}
@@ -62,7 +62,7 @@ def test_it_goes_to_the_node_by_its_name_and_asks_for_no_label_that_the_node_has
     assert term == {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["node-2"]}]}
 
 
-def test_it_tolerates_what_the_failed_pod_tolerates_and_pulls_as_it_does() -> None:
+def test_pod_inherits_tolerations_and_pull_secrets_from_the_failed_pod() -> None:
     spec = spec_of(tolerations=[DEDICATED], pull_secrets=[{"name": "registry"}])
     assert DEDICATED in spec["tolerations"]
     assert spec["imagePullSecrets"] == [{"name": "registry"}]
@@ -70,13 +70,13 @@ def test_it_tolerates_what_the_failed_pod_tolerates_and_pulls_as_it_does() -> No
     assert keys == [f"node.kubernetes.io/{key}" for key in ("not-ready", "unreachable", "unschedulable")]
 
 
-def test_it_mounts_no_certificates_where_etcd_serves_without_tls() -> None:
+def test_pod_mounts_no_certificates_if_etcd_has_no_tls() -> None:
     spec = spec_of(certificates_secret="")
     assert [volume["name"] for volume in spec["volumes"]] == ["data", "snapshot"]
     assert [mount["name"] for mount in spec["containers"][0]["volumeMounts"]] == ["data", "snapshot"]
 
 
-def test_beside_other_products_it_has_a_public_image_and_runs_as_their_etcd() -> None:
+def test_pod_uses_a_public_image_and_etcds_security_context_for_other_products() -> None:
     of_pod, own = {"fsGroup": 65534, "runAsUser": 65534}, {"readOnlyRootFilesystem": True}
     assert security_contexts(of_pod, {"securityContext": own}) == {"pod": of_pod, "container": own}
     assert security_contexts({}, {}) == {"pod": {}, "container": {"runAsUser": 0}}
@@ -98,7 +98,7 @@ def test_beside_other_products_it_has_a_public_image_and_runs_as_their_etcd() ->
         ("db", {"utility_image": "registry.example/etcd:1"}, "registry.example/etcd:1"),
     ],
 )
-def test_the_image_of_the_settings_comes_before_the_public_one(
+def test_configured_image_takes_precedence_over_the_public_image(
     name: str, settings: dict[str, str], image: str | None
 ) -> None:
     state = PreflightState(ScriptedEtcd().tools(**settings), REQUEST, Findings(), container="etcd")
@@ -108,7 +108,7 @@ def test_the_image_of_the_settings_comes_before_the_public_one(
         assert utility_image_fields(state)["security_contexts"] == {}
 
 
-def test_a_cluster_that_cannot_pull_the_image_is_told_what_to_copy() -> None:
+def test_failed_image_pull_names_the_image_to_mirror() -> None:
     state = PreflightState(ScriptedEtcd().tools(), REQUEST.model_copy(update={"dry_run": True}), Findings())
     public = TARGET.model_copy(update={"utility_image": PUBLIC_UTILITY_IMAGE})
     state.node = {"metadata": {"name": "node-2"}, "status": {"images": []}}
@@ -128,8 +128,8 @@ def test_a_cluster_that_cannot_pull_the_image_is_told_what_to_copy() -> None:
     assert why_not_ready(None) == ""
 
 
-async def test_the_step_before_the_eviction_fails_with_what_to_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    """And so does the run: its time is over during an attempt that has nothing to say yet."""
+async def test_create_utility_pod_fails_with_the_image_to_mirror(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run's error has the same advice, even if the step times out during a later attempt."""
 
     @asynccontextmanager
     async def fenced(*_: object, **_options: bool) -> AsyncIterator[Any]:

@@ -1,4 +1,4 @@
-"""One reading of a cluster's health: what is asked, and what the answers and the errors mean."""
+"""Reading a cluster's health for the verification: which queries are sent, and how their results are judged."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -21,8 +21,8 @@ TARGET = SCRIPTED.model_copy(update={"member_id": "dead", "replica": REPLACED})
 
 
 @pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hashes that cannot be compared need not be compared again and again."""
+def no_hash_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Do not pause between attempts to read comparable hashes."""
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
 
 
@@ -39,7 +39,7 @@ async def read(etcd: ScriptedEtcd) -> ClusterHealth:
     return await read_health(EtcdClient(etcd.tools()), TARGET, [REPLACED, *survivors], listed_by=survivors)
 
 
-async def test_a_healthy_cluster_and_what_it_costs_to_ask(etcd: ScriptedEtcd) -> None:
+async def test_healthy_cluster_passes_with_nine_queries(etcd: ScriptedEtcd) -> None:
     health = await read(etcd)
     assert what_is_not_healthy(health, TARGET, "b") == []
     assert (health.leader, health.raft_distance, health.database_size) == ("a", 0, 1 << 20)
@@ -51,7 +51,7 @@ async def test_a_healthy_cluster_and_what_it_costs_to_ask(etcd: ScriptedEtcd) ->
     }
 
 
-async def test_of_a_silent_member_the_words_of_the_tool_are_kept(etcd: ScriptedEtcd) -> None:
+async def test_error_of_an_unresponsive_member_is_kept(etcd: ScriptedEtcd) -> None:
     etcd.members[2].answers = False
     health = await read(etcd)
     assert health.why_silent == f"kube-etcd-2 (etcdctl endpoint status {TIMED_OUT})"
@@ -65,7 +65,7 @@ def no_leader(etcd: ScriptedEtcd) -> None:
         member.leader = 0
 
 
-def led_by_the_removed_one(etcd: ScriptedEtcd) -> None:
+def led_by_the_removed_member(etcd: ScriptedEtcd) -> None:
     for member in etcd.members:
         member.leader = 0xDEAD
 
@@ -100,10 +100,10 @@ def silent(etcd: ScriptedEtcd) -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "problems"),
     [
         (no_leader, ["the members do not agree on a leader: they follow nobody"]),
-        (led_by_the_removed_one, ["the members do not agree on a leader: they follow dead"]),
+        (led_by_the_removed_member, ["the members do not agree on a leader: they follow dead"]),
         (learner, ["2 started voters of 3 members, not 3"]),
         (
             other_hash,
@@ -124,14 +124,14 @@ def silent(etcd: ScriptedEtcd) -> None:
         ),
     ],
 )
-async def test_what_stands_against_a_finished_replacement(
-    etcd: ScriptedEtcd, change: Callable[[ScriptedEtcd], None], said: list[str]
+async def test_each_problem_of_the_cluster_is_reported(
+    etcd: ScriptedEtcd, change: Callable[[ScriptedEtcd], None], problems: list[str]
 ) -> None:
     change(etcd)
-    assert what_is_not_healthy(await read(etcd), TARGET, "b") == said
+    assert what_is_not_healthy(await read(etcd), TARGET, "b") == problems
 
 
-async def test_only_a_new_member_that_differs_alone_is_to_be_removed(etcd):
+async def test_new_member_is_blamed_only_if_the_survivors_agree(etcd):
     async def judge(*hashes):
         for member, value in zip(etcd.members, hashes, strict=True):
             member.hash = value
@@ -150,7 +150,7 @@ async def test_the_removed_member_may_not_be_listed(etcd: ScriptedEtcd) -> None:
 
 
 @pytest.mark.parametrize(("error", "asked"), [(ConnectionLost("cut"), 2), (NotStarted("refused"), 1)])
-async def test_only_a_lost_connection_is_asked_again(error: ReplacementError, asked: int) -> None:
+async def test_only_a_lost_connection_is_retried(error: ReplacementError, asked: int) -> None:
     questions = []
 
     async def ask() -> None:

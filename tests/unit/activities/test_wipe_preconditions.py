@@ -1,4 +1,4 @@
-"""Alone on the volume that is to be emptied: what goes by itself is waited for, what does not is room to be made."""
+"""Before the wipe, the utility Pod must be the only scheduled pod that uses the volume."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -13,7 +13,7 @@ from replace_etcd.settings import Settings
 from tests.support.script import TARGET
 
 FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.CLEANING)
-ORDER = UtilityPodInput(target=TARGET, fence=FENCE, utility_uid="uid-utility", member_inode="7")
+INPUT = UtilityPodInput(target=TARGET, fence=FENCE, utility_uid="uid-utility", member_inode="7")
 
 
 def pod(name: str, *, node: str | None = "node-2", **metadata: str) -> dict[str, Any]:
@@ -28,28 +28,28 @@ UTILITY = pod("utility")
 SUCCESSOR = pod("kube-etcd-1")
 
 
-async def look(*pods: dict[str, Any]) -> None:
+async def check_volume_is_free(*pods: dict[str, Any]) -> None:
     async def find(*_: str) -> list[dict[str, Any]]:
         return list(pods)
 
     tools: Any = SimpleNamespace(cluster=SimpleNamespace(find=find), settings=Settings())
-    await DataDirectoryActivities(tools)._volume_must_be_free(ORDER)
+    await DataDirectoryActivities(tools)._volume_must_be_free(INPUT)
 
 
-async def test_a_pod_that_waits_for_a_node_is_in_nobodys_way() -> None:
-    await look(UTILITY, pod("kube-etcd-1", node=None))
+async def test_unscheduled_pod_does_not_block_the_wipe() -> None:
+    await check_volume_is_free(UTILITY, pod("kube-etcd-1", node=None))
 
 
-async def test_a_pod_that_came_to_the_volume_takes_the_room() -> None:
+async def test_scheduled_pod_with_the_volume_blocks_the_wipe() -> None:
     with pytest.raises(VolumeTaken, match="pod kube-etcd-1 uses data-kube-etcd-1 on node-2"):
-        await look(UTILITY, SUCCESSOR)
+        await check_volume_is_free(UTILITY, SUCCESSOR)
 
 
-async def test_a_pod_that_is_being_deleted_is_waited_for() -> None:
+async def test_terminating_pod_with_the_volume_fails_the_precondition() -> None:
     with pytest.raises(PreconditionFailed, match="nothing was deleted"):
-        await look(UTILITY, pod("kube-etcd-1", deletionTimestamp="2026-01-01T00:00:00Z"))
+        await check_volume_is_free(UTILITY, pod("kube-etcd-1", deletionTimestamp="2026-01-01T00:00:00Z"))
 
 
-async def test_without_the_utility_pod_there_is_nothing_to_empty_it_through() -> None:
+async def test_wipe_fails_if_the_utility_pod_is_gone() -> None:
     with pytest.raises(UtilityPodGone):
-        await look(pod("another-utility", node=None))
+        await check_volume_is_free(pod("another-utility", node=None))

@@ -1,6 +1,7 @@
-"""Captures what a release of etcd really answers, for tests of the parsing: `python -m tests.unit.etcd.capture_etcd DIR`.
+"""Captures real `etcdctl` output for the parser tests: `python -m tests.unit.etcd.capture_etcd DIR`.
 
-DIR holds etcd and etcdctl. A voter and a learner run on the loopback; their answers go to `etcd_outputs/VERSION.json`.
+DIR contains etcd and etcdctl. A voter and a learner run on the loopback interface, and the output is written to
+`etcd_outputs/VERSION.json`.
 """
 
 import json
@@ -20,7 +21,7 @@ QUOTA = 1 << 17
 
 
 class Capture:
-    """Two members of one release, and what its tools say."""
+    """Runs two members of one etcd release, and collects the output of its tools."""
 
     def __init__(self, binaries: Path, directory: Path) -> None:
         self.binaries = binaries
@@ -35,11 +36,11 @@ class Capture:
         return self._run(self.binaries / "etcdctl", endpoint, *limits, *words)
 
     def keep(self, name: str, *words: str, port: int | None = None, seconds: int = 5) -> None:
-        """Keep an answer under a name."""
+        """Run `etcdctl`, and store its output under `name`."""
         self._keep(name, self.run(*words, port=port, seconds=seconds))
 
     def keep_snapshot(self) -> None:
-        """3.6 reads a snapshot with etcdutl only, 3.4 has none."""
+        """Store the output of `snapshot status`: 3.6 has it only in etcdutl, and 3.4 has no etcdutl."""
         file = str(self.directory / "snapshot.db")
         self.run("snapshot", "save", file)
         tool = self.binaries / "etcdutl"
@@ -48,7 +49,7 @@ class Capture:
 
     @contextmanager
     def member(self, name: str, client: int, peer: int, state: str, others: str = "") -> Iterator[None]:
-        """A member that runs while the block does."""
+        """Run a member for the duration of the block."""
         urls = (f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}")
         flags = {
             "name": name,
@@ -83,7 +84,7 @@ class Capture:
             "stdout": answer.stdout,
             "stderr": "".join(
                 answer.stderr.splitlines(keepends=True)[-2:]
-            ),  # the same again for each try before
+            ),  # earlier lines repeat the same error for each retry
         }
 
     def _run(self, *words: object) -> subprocess.CompletedProcess[str]:
@@ -97,7 +98,7 @@ def _free_port() -> int:
 
 
 def capture(binaries: Path) -> None:
-    """Everything that the product reads."""
+    """Capture every output that the product parses."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         one = Capture(binaries, Path(directory))
         stack.enter_context(one.member("first", one.client, one.peer, "new"))

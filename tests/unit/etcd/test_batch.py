@@ -1,4 +1,4 @@
-"""Several questions by one exec: a real shell runs them, and each answer finds its question."""
+"""Several commands in one exec: a real shell runs them, and each result is matched to its command."""
 
 import shlex
 import subprocess
@@ -8,7 +8,7 @@ import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
-from replace_etcd.etcd.batch import END, answers_in, in_one_command
+from replace_etcd.etcd.batch import END, in_one_command, split_results
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
 from replace_etcd.etcd.survivors import Survivors
@@ -19,22 +19,22 @@ from tests.support.scripted_etcd import ScriptedEtcd
 
 def asked(*questions: list[str]) -> list[CommandResult]:
     ended = subprocess.run(in_one_command(questions), capture_output=True, text=True, check=False)
-    return answers_in(CommandResult(ended.stdout, ended.stderr, ended.returncode))
+    return split_results(CommandResult(ended.stdout, ended.stderr, ended.returncode))
 
 
-def test_each_question_has_its_own_answer() -> None:
+def test_each_command_has_its_own_result() -> None:
     quoted = ["printf", "%s", 'a "b" $c']
     first, second = asked(quoted, ["sh", "-c", "echo out; echo err >&2"])
     assert first == CommandResult('a "b" $c', "", 0)
     assert second == CommandResult("out\n", "err\n", 0)
 
 
-def test_after_a_question_that_fails_the_others_are_not_asked() -> None:
+def test_batch_stops_at_the_first_failure() -> None:
     answers = asked(["echo", "1"], ["sh", "-c", "echo late >&2; exit 3"], ["echo", "3"])
     assert answers == [CommandResult("1\n", "", 0), CommandResult("", "late\n", 3)]
 
 
-async def test_an_image_without_a_shell_is_asked_for_one_answer_at_a_time() -> None:
+async def test_image_without_a_shell_gets_one_exec_for_each_command() -> None:
     etcd = ScriptedEtcd()
     tools = etcd.tools()
     client = await EtcdClient(tools).having_asked(TARGET, {"kube-etcd-0": [ENDPOINT_STATUS, MEMBER_LIST]})
@@ -44,8 +44,8 @@ async def test_an_image_without_a_shell_is_asked_for_one_answer_at_a_time() -> N
     assert Counter(etcd.asked) == {"kube-etcd-0 endpoint status": 1, "kube-etcd-0 member list": 1}
 
 
-class WithShell(ScriptedEtcd):
-    """Its image has a shell."""
+class EtcdWithShell(ScriptedEtcd):
+    """A scripted etcd whose image has a shell, and that counts execs."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -54,7 +54,7 @@ class WithShell(ScriptedEtcd):
     async def execute(
         self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
     ) -> CommandResult:
-        """Run a command, or each question of the shell, up to the first that fails."""
+        """Run a single command, or the commands of a batch up to the first failure."""
         self.execs += 1
         if command[0] != "sh":
             return await super().execute(namespace, pod, container, command, seconds=seconds)
@@ -70,19 +70,19 @@ class WithShell(ScriptedEtcd):
 
 
 def reached_at(url: str) -> ReplacementTarget:
-    """The plan, with this client URL of the second survivor."""
+    """Return the target with this client URL for the second survivor."""
     first, second = TARGET.survivors
     return TARGET.model_copy(update={"survivors": [first, second.model_copy(update={"client_urls": [url]})]})
 
 
-async def test_one_survivor_tells_that_all_are_healthy() -> None:
-    etcd = WithShell()
+async def test_one_exec_checks_the_health_of_all_survivors() -> None:
+    etcd = EtcdWithShell()
     await Survivors(etcd.tools()).must_be_healthy(reached_at("https://kube-etcd-2:2379"))
     assert etcd.execs == 1
 
 
-async def test_where_another_member_answers_each_one_is_asked_in_its_own_pod() -> None:
-    etcd, target = WithShell(), reached_at("https://shared:2379")
+async def test_survivor_is_queried_in_its_own_pod_if_another_member_answers_at_its_url() -> None:
+    etcd, target = EtcdWithShell(), reached_at("https://shared:2379")
     survivors = Survivors(etcd.tools())
     await survivors.must_be_healthy(target)
     assert etcd.execs == 2  # in the first pod, then in that of the second survivor
@@ -93,8 +93,8 @@ async def test_where_another_member_answers_each_one_is_asked_in_its_own_pod() -
 
 @pytest.mark.parametrize(("url", "execs"), [("https://kube-etcd-2:2379", 1), ("https://127.0.0.1:2379", 2)])
 async def test_each_survivor_confirms_the_member_list_itself(url: str, execs: int) -> None:
-    """By one exec, unless the first survivor answers at the other's URL."""
-    etcd = WithShell()
+    """One exec is enough, unless the first survivor answers at the second survivor's URL."""
+    etcd = EtcdWithShell()
     assert len(await Survivors(etcd.tools()).members(reached_at(url))) == 3
     assert etcd.execs == execs
     etcd.members[2].listed = (10, 12)

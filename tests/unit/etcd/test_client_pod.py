@@ -1,4 +1,4 @@
-"""With authentication on, and no certificate of root in the etcd pods, a Pod of our own administers etcd."""
+"""If etcd requires authentication and its pods lack root's certificate, the client Pod runs the commands."""
 
 import shlex
 import subprocess
@@ -33,7 +33,7 @@ from tests.support.scripted_etcd import ScriptedEtcd
 NAME = client_pod_name(Settings())
 
 
-async def test_only_what_needs_root_runs_in_the_client_pod() -> None:
+async def test_only_commands_that_need_root_run_in_the_client_pod() -> None:
     cluster = Cluster()
     assert await cluster.run("member", "list", "-w", "json") == "kube-etcd-0"
     assert cluster.pods == {}
@@ -45,7 +45,7 @@ async def test_only_what_needs_root_runs_in_the_client_pod() -> None:
 
 
 @pytest.mark.parametrize("words", [["member", "list", "-w", "json"], ["member", "remove", "b1"]])
-async def test_people_are_given_the_pod_and_the_command_that_the_worker_would_use(words):
+async def test_manual_command_matches_the_command_of_the_worker(words):
     cluster = Cluster()
     pod = await cluster.run(*words)
     typed = shlex.split(Survivors(cluster.tools).by_hand(OF_ROOT, "kube-etcd-0", words))
@@ -57,7 +57,7 @@ async def test_people_are_given_the_pod_and_the_command_that_the_worker_would_us
     assert by_hand == by_worker
 
 
-async def test_the_record_owns_it_so_that_both_are_deleted_together() -> None:
+async def test_record_owns_the_client_pod() -> None:
     cluster = Cluster()
     await cluster.run("member", "remove", "b1")
     (owner,) = cluster.pods[NAME]["metadata"]["ownerReferences"]
@@ -66,7 +66,7 @@ async def test_the_record_owns_it_so_that_both_are_deleted_together() -> None:
         await Cluster(record=False).run("member", "remove", "b1")
 
 
-async def test_one_that_has_ended_or_has_another_secret_is_created_again() -> None:
+async def test_client_pod_is_recreated_if_it_has_ended_or_has_another_secret() -> None:
     cluster = Cluster()
     await cluster.run("user", "list")
     cluster.pods[NAME]["status"] = {"phase": "Failed"}
@@ -85,7 +85,7 @@ async def test_a_pod_of_somebody_else_is_left_alone() -> None:
     assert NAME in cluster.pods
 
 
-async def test_a_command_that_lacks_its_pod_was_certainly_not_sent() -> None:
+async def test_command_counts_as_not_started_if_the_client_pod_cannot_start() -> None:
     with pytest.raises(NotStarted, match="ErrImagePull: no route to host; if the admin cluster cannot"):
         await Cluster(pulls=False).run("member", "remove", "b1")
 
@@ -102,7 +102,7 @@ async def test_no_change_is_sent_after_a_wait_in_which_the_lease_may_have_ended(
     await Survivors(cluster.tools).run_in_any(target, ["member", "remove", "b1"])
     assert len(cluster.ran) == 1
     cluster.pods.clear()
-    assert await cluster.run("user", "list") == NAME, "a question may wait"
+    assert await cluster.run("user", "list") == NAME, "a read-only command may wait"
 
 
 @pytest.mark.parametrize("phase", ["Running", "Pending"])
@@ -128,10 +128,10 @@ async def test_a_pod_that_still_pulls_its_image_is_left_alone() -> None:
     assert cluster.created == 1
 
 
-async def test_what_became_of_a_removal_stays_unknown_if_the_pod_cannot_start(
+async def test_outcome_of_a_removal_stays_unknown_if_the_client_pod_cannot_start(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """`NotSent` would be tried again for ever; people are asked instead."""
+    """`NotSent` would be retried forever, so the outcome is left to a person."""
     said: list[str] = []
     monkeypatch.setattr(removal, "report_progress", said.append)
     target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
@@ -161,7 +161,7 @@ def test_the_members_are_reached_by_their_pods_names() -> None:
         (stateful_sets.KUBECEPTION, None, ""),
     ],
 )
-async def test_the_secret_is_known_or_named_or_asked_for(
+async def test_client_secret_is_detected_or_configured_or_the_check_refuses(
     made: Object, named: str | None, secret: str
 ) -> None:
     etcd = ScriptedEtcd()
@@ -206,7 +206,7 @@ async def test_the_request_chooses_among_the_secrets_of_the_settings(
     assert state.findings.refused is not bool(secret)
 
 
-async def test_an_unfinished_replacement_goes_on_with_the_secret_that_was_chosen() -> None:
+async def test_resumed_replacement_keeps_its_client_secret() -> None:
     request, tools = (
         ReplacementRequest(user_cluster="user-cluster-1"),
         ScriptedEtcd().tools(client_secret="one, two"),
@@ -232,7 +232,7 @@ async def test_a_secret_with_a_password_is_read_in_the_pod() -> None:
 
 
 async def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
-    """As where etcd does not even list its members: the way out must not be a setting that is set already."""
+    """As when etcd even refuses `member list`. The remedy must not recommend a setting that is set already."""
     etcd = ScriptedEtcd()
     etcd.administers = False
     tools, request = etcd.tools(client_secret="root-certs"), ReplacementRequest(user_cluster="user-cluster-1")
@@ -246,7 +246,7 @@ async def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
 
 
 @pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.ADDING])
-def test_where_only_root_may_administer_etcd_its_pod_runs_every_command(phase: Phase) -> None:
+def test_manual_instructions_use_the_client_pod_if_etcd_requires_root(phase: Phase) -> None:
     target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
     words = instructions(record(phase=phase, furthest=phase, target=target), Settings())
     assert subprocess.run(["sh", "-n"], input=words, text=True, check=False).returncode == 0
@@ -261,7 +261,7 @@ def test_where_only_root_may_administer_etcd_its_pod_runs_every_command(phase: P
     ]
     assert sorted(steps, key=words.index) == steps
     assert "\nif " not in words[words.index("# 3.") : words.index("# 4.")], (
-        "one that is not Ready is replaced"
+        "a Pod that is not Ready is replaced"
     )
 
 

@@ -1,4 +1,4 @@
-"""What a tool said, and whether a member was asked: the texts are those of real etcdctl and of API servers."""
+"""Classifying errors by whether the request reached the member. The texts are from real etcdctl and API servers."""
 
 import json
 
@@ -22,7 +22,7 @@ TIMED_OUT = "Failed to get the status of endpoint https://127.0.0.1:2379 (contex
 
 
 def printed(reason, last=TIMED_OUT):
-    """What etcdctl 3.5 and 3.6 print: the cause in a line of their log, and the time-out below it."""
+    """The output of etcdctl 3.5 and 3.6: the cause in a JSON log line, followed by the timeout."""
     error = f'rpc error: code = DeadlineExceeded desc = latest balancer error: connection error: desc = "{reason}"'
     entry = {"level": "warn", "msg": "retrying of unary invoker failed", "attempt": 0, "error": error}
     return f"{json.dumps(entry)}\n{last}\n"
@@ -40,7 +40,7 @@ NAMES = "x509: certificate is valid for kube-etcd-0, not 127.0.0.1"
 
 
 @pytest.mark.parametrize(
-    ("output", "kind", "says", "mends"),
+    ("output", "kind", "message", "remedy"),
     [
         (
             printed("transport: dial tcp 127.0.0.1:2379: connect: connection refused"),
@@ -65,20 +65,20 @@ NAMES = "x509: certificate is valid for kube-etcd-0, not 127.0.0.1"
         (SHADOWED, FAILED, "command-line flag: ETCDCTL_CERT", OTHERWISE),
     ],
 )
-def test_a_member_that_was_not_asked_is_told_from_one_that_does_not_answer(output, kind, says, mends):
+def test_client_error_is_distinguished_from_an_unresponsive_member(output, kind, message, remedy):
     with pytest.raises(CommandFailed) as caught:
         output_of("etcdctl endpoint status", CommandResult("", output, 1))
     assert kind_of(caught.value) is kind
-    assert says in str(caught.value)
+    assert message in str(caught.value)
     assert "stacktrace" not in str(caught.value)
-    assert mends in way_out([str(caught.value)])
+    assert remedy in way_out([str(caught.value)])
 
 
 RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pods/exec" in API group ""'
 
 
 @pytest.mark.parametrize(
-    ("error", "kind", "mends"),
+    ("error", "kind", "remedy"),
     [
         (NotStarted(f"exec was refused with 403: {RIGHT}"), FAILED, "deploy/kubernetes/rbac.yaml"),
         (
@@ -93,12 +93,12 @@ RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pod
         (Unreachable("GET /api: no answer"), UNKNOWN, OTHERWISE),
     ],
 )
-def test_an_exec_that_is_refused_says_nothing_of_the_member(
-    error: ReplacementError, kind: OutcomeKind, mends: str
+def test_exec_errors_are_classified_and_have_a_remedy(
+    error: ReplacementError, kind: OutcomeKind, remedy: str
 ) -> None:
     assert kind_of(error) is kind
-    assert mends in way_out([str(error)])
+    assert remedy in way_out([str(error)])
 
 
-def test_what_is_said_in_plain_words_stays_as_it_is():
+def test_plain_error_message_is_kept():
     assert words_of("  Error: etcdserver: permission denied\n") == "Error: etcdserver: permission denied"

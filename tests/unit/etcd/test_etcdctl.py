@@ -1,4 +1,4 @@
-"""Reading etcdctl's answers, and what a version means."""
+"""Parsing etcdctl's output, decisions by etcd version, and the choice of client URLs."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def test_ids_keep_all_their_64_bits() -> None:
     assert (second.started, second.learner) == (False, True)
 
 
-def test_a_status_without_a_leader_says_so() -> None:
+def test_status_without_a_leader_has_leader_id_0() -> None:
     assert parse_status(STATUS).leader_id == f"{9372538179322589801:x}"
     assert parse_status(STATUS.replace('"leader":9372538179322589801,', "")).leader_id == "0"
 
@@ -50,7 +50,7 @@ def test_the_hash_is_read_in_both_spellings(part: str) -> None:
     )
 
 
-def test_no_alarms_are_no_alarms() -> None:
+def test_alarm_list_is_parsed_with_and_without_alarms() -> None:
     assert parse_alarms('{"header":{}}') == []
     (alarm,) = parse_alarms('{"alarms":[{"memberID":255,"alarm":1}]}')
     assert (alarm.member_id, alarm.alarm) == ("ff", "NOSPACE")
@@ -68,7 +68,7 @@ def test_no_alarms_are_no_alarms() -> None:
         ("3.6.16", True),
     ],
 )
-def test_auto_joins_as_a_learner_where_a_promotion_lasts(version: str, learner: bool) -> None:
+def test_auto_joins_as_a_learner_if_the_version_persists_promotions(version: str, learner: bool) -> None:
     assert joins_as_learner(version, "auto") is learner
     assert joins_as_learner(version, "learner")
     assert not joins_as_learner(version, "voter")
@@ -107,7 +107,7 @@ def test_versions_that_corrupt_are_known(version: str, known: bool) -> None:
         ([], "https://kube-etcd-0:2380", []),
     ],
 )
-def test_a_member_that_advertises_only_itself_is_found_at_its_peers_host(
+def test_peer_host_is_used_if_a_member_advertises_only_local_urls(
     client_urls: list[str], peer_url: str, reachable: list[str]
 ) -> None:
     assert reachable_urls(Member(id="a", peer_urls=[peer_url], client_urls=client_urls)) == reachable

@@ -1,4 +1,4 @@
-"""Every line of etcd is read alike, from answers that it really gave (`capture_etcd.py`)."""
+"""The parsers handle real output of every supported etcd release, as captured by `capture_etcd.py`."""
 
 import json
 from pathlib import Path
@@ -18,40 +18,40 @@ from replace_etcd.snapshot.file import parse_snapshot_status
 OUTPUTS = {
     path.stem: json.loads(path.read_text()) for path in (Path(__file__).parent / "etcd_outputs").iterdir()
 }
-LINES = sorted(OUTPUTS)
+RELEASES = sorted(OUTPUTS)
 
 
-class Answers:
-    """What one release answered."""
+class CapturedOutput:
+    """The captured output of one etcd release."""
 
     def __init__(self, version: str) -> None:
         self.version = version
         self._answers: dict[str, dict[str, Any]] = OUTPUTS[version]
 
-    def said(self, name: str) -> str:
+    def stdout(self, name: str) -> str:
         """The output of a command that succeeded."""
         assert self._answers[name]["exit_code"] == 0, name
         return str(self._answers[name]["stdout"])
 
-    def refused(self, name: str) -> str:
-        """The error of a command that did not."""
+    def stderr(self, name: str) -> str:
+        """The error output of a command that failed."""
         assert self._answers[name]["exit_code"] != 0, name
         return str(self._answers[name]["stderr"])
 
 
-@pytest.fixture(params=LINES)
-def line(request: pytest.FixtureRequest) -> Answers:
-    return Answers(request.param)
+@pytest.fixture(params=RELEASES)
+def release(request: pytest.FixtureRequest) -> CapturedOutput:
+    return CapturedOutput(request.param)
 
 
-def test_each_line_is_here() -> None:
-    assert {version_tuple(version)[:2] for version in LINES} == {(3, 4), (3, 5), (3, 6), (3, 7)}
+def test_every_supported_minor_release_is_captured() -> None:
+    assert {version_tuple(version)[:2] for version in RELEASES} == {(3, 4), (3, 5), (3, 6), (3, 7)}
 
 
-def test_members_with_all_their_bits_as_etcdctl_prints_them_for_people(line: Answers) -> None:
-    members = {member.name: member for member in parse_members(line.said("member list"))}
+def test_parsed_member_ids_match_the_plain_output(release: CapturedOutput) -> None:
+    members = {member.name: member for member in parse_members(release.stdout("member list"))}
     printed = {
-        row.split(", ")[2]: row.split(", ") for row in line.said("member list, for people").splitlines()
+        row.split(", ")[2]: row.split(", ") for row in release.stdout("member list, for people").splitlines()
     }
     assert {name: member.id for name, member in members.items()} == {
         name: row[0] for name, row in printed.items()
@@ -60,16 +60,16 @@ def test_members_with_all_their_bits_as_etcdctl_prints_them_for_people(line: Ans
     assert all(member.started and member.peer_urls and member.client_urls for member in members.values())
 
 
-def test_a_member_that_has_not_started(line: Answers) -> None:
-    """It has no name and no client URL in any line."""
-    (waiting,) = [m for m in parse_members(line.said("member list, not started")) if not m.started]
+def test_unstarted_member_is_parsed(release: CapturedOutput) -> None:
+    """In every release, such a member has no name and no client URL."""
+    (waiting,) = [m for m in parse_members(release.stdout("member list, not started")) if not m.started]
     assert (waiting.name, waiting.client_urls, waiting.learner) == ("", [], True)
-    assert waiting.id in line.said("member add, learner")
+    assert waiting.id in release.stdout("member add, learner")
 
 
-def test_the_lists_of_people_are_told_as_the_words_by_hand_tell_them(line: Answers) -> None:
-    """`voters` in replace_etcd/record/by_hand/names.py."""
-    rows = line.said("member list, for people").splitlines()
+def test_plain_member_list_has_the_format_that_the_manual_instructions_parse(release: CapturedOutput) -> None:
+    """`voters` in replace_etcd/record/by_hand/names.py depends on this format."""
+    rows = release.stdout("member list, for people").splitlines()
     assert [row.endswith(", false") for row in sorted(rows, key=lambda row: row.split(", ")[2])] == [
         True,
         False,
@@ -77,55 +77,57 @@ def test_the_lists_of_people_are_told_as_the_words_by_hand_tell_them(line: Answe
     assert all(row.split(", ")[1] == "started" for row in rows)
 
 
-def test_a_voter_and_a_learner_say_what_they_are(line: Answers) -> None:
-    ids = {member.name: member.id for member in parse_members(line.said("member list"))}
+def test_statuses_of_a_voter_and_a_learner_are_parsed(release: CapturedOutput) -> None:
+    ids = {member.name: member.id for member in parse_members(release.stdout("member list"))}
     voter, learner = (
-        parse_status(line.said(name)) for name in ("endpoint status", "endpoint status, learner")
+        parse_status(release.stdout(name)) for name in ("endpoint status", "endpoint status, learner")
     )
     assert (voter.member_id, learner.member_id) == (ids["first"], ids["second"])
     assert voter.leader_id == learner.leader_id == ids["first"]
     assert (voter.learner, learner.learner) == (False, True)
-    assert voter.version == learner.version == line.version
+    assert voter.version == learner.version == release.version
     assert voter.cluster_id == learner.cluster_id
     assert voter.raft_index >= voter.raft_applied_index > 0
     assert voter.db_size > 0
     assert voter.errors == []
 
 
-def test_health_calls_a_learner_unhealthy_and_nobody_is_an_error_of_the_command(line: Answers) -> None:
-    """So it is `endpoint status` that is asked, by its exit code: its output is `[]` or, in 3.6, `null`."""
-    assert json.loads(line.said("endpoint health"))[0]["health"] is True
-    assert "rpc not supported for learner" in line.refused("endpoint health, learner")
-    assert line.refused("endpoint status, nobody")
-    assert "rpc not supported for learner" in line.refused("member list, of a learner")
+def test_endpoint_health_fails_for_a_learner_and_endpoint_status_for_a_stopped_member(
+    release: CapturedOutput,
+) -> None:
+    """That is why the product uses `endpoint status` and its exit code: on failure it prints `[]`, or `null` in 3.6."""
+    assert json.loads(release.stdout("endpoint health"))[0]["health"] is True
+    assert "rpc not supported for learner" in release.stderr("endpoint health, learner")
+    assert release.stderr("endpoint status, nobody")
+    assert "rpc not supported for learner" in release.stderr("member list, of a learner")
 
 
-def test_hashes_are_equal_across_lines(line: Answers) -> None:
-    found = parse_hash(line.said("endpoint hashkv"))
+def test_hashes_are_equal_across_releases(release: CapturedOutput) -> None:
+    found = parse_hash(release.stdout("endpoint hashkv"))
     assert found.revision == 2
-    assert found == parse_hash(OUTPUTS[LINES[0]]["endpoint hashkv"]["stdout"])
+    assert found == parse_hash(OUTPUTS[RELEASES[0]]["endpoint hashkv"]["stdout"])
 
 
-def test_alarms(line: Answers) -> None:
-    assert parse_alarms(line.said("alarm list, none")) == []
-    (alarm,) = parse_alarms(line.said("alarm list"))
-    first = next(m for m in parse_members(line.said("member list")) if m.name == "first")
+def test_alarms_are_parsed(release: CapturedOutput) -> None:
+    assert parse_alarms(release.stdout("alarm list, none")) == []
+    (alarm,) = parse_alarms(release.stdout("alarm list"))
+    first = next(m for m in parse_members(release.stdout("member list")) if m.name == "first")
     assert (alarm.member_id, alarm.alarm) == (first.id, "NOSPACE")
 
 
-def test_a_snapshot(line: Answers) -> None:
-    status = parse_snapshot_status(line.said("snapshot status"))
+def test_snapshot_status_is_parsed(release: CapturedOutput) -> None:
+    status = parse_snapshot_status(release.stdout("snapshot status"))
     assert status.revision >= 2
     assert status.total_keys > 0
     assert status.hash > 0
 
 
-def test_user_list_tells_whether_etcd_may_be_administered(line: Answers) -> None:
-    """`auth status` is help in 3.4, with exit code 0; and 3.6 does not even list its members to anybody."""
-    assert line.said("user list") == ""
-    assert "user name is empty" in line.refused("user list, denied")
+def test_user_list_shows_whether_etcd_may_be_administered(release: CapturedOutput) -> None:
+    """`auth status` is unusable: 3.4 prints its help, with exit code 0. And 3.6 even restricts `member list`."""
+    assert release.stdout("user list") == ""
+    assert "user name is empty" in release.stderr("user list, denied")
 
 
-def test_errors_that_are_waited_out_or_told_to_people(line: Answers) -> None:
-    assert "member not found" in line.refused("member remove, unknown")
-    assert line.refused("member add, again")
+def test_removing_an_unknown_member_and_adding_a_member_twice_fail(release: CapturedOutput) -> None:
+    assert "member not found" in release.stderr("member remove, unknown")
+    assert release.stderr("member add, again")

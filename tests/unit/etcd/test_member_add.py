@@ -1,4 +1,4 @@
-"""A survivor that takes a peer for disconnected refuses `member add`, whatever the others see."""
+"""A survivor that considers a peer disconnected rejects `member add`, even if the other survivors would accept it."""
 
 from unittest.mock import AsyncMock
 
@@ -12,7 +12,7 @@ from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
 
 
-class AfterTheRemoval(ScriptedEtcd):
+class EtcdAfterRemoval(ScriptedEtcd):
     def __init__(self, refusing):
         super().__init__()
         self.refusing = refusing
@@ -33,15 +33,15 @@ class AfterTheRemoval(ScriptedEtcd):
         return await joining.add_until_listed(tools, Survivors(tools), AsyncMock(), TARGET)
 
 
-async def test_the_next_survivor_is_asked(monkeypatch):
+async def test_rejected_add_is_retried_on_the_next_survivor(monkeypatch):
     reports = []
     monkeypatch.setattr(joining, "report_progress", reports.append)
-    added = await AfterTheRemoval({"kube-etcd-0"}).add()
+    added = await EtcdAfterRemoval({"kube-etcd-0"}).add()
     assert added.member_id == "b"
     assert reports == ["etcd does not accept the new member yet: Error: etcdserver: unhealthy cluster"]
 
 
-async def test_if_all_refuse_the_error_has_the_words_of_etcd(monkeypatch):
+async def test_timeout_quotes_etcd_if_all_survivors_reject_the_add(monkeypatch):
     def time_is_over(_):
         raise TimeoutError
 
@@ -49,4 +49,4 @@ async def test_if_all_refuse_the_error_has_the_words_of_etcd(monkeypatch):
     with pytest.raises(
         OutcomeUnknown, match="kube-etcd-1 within 60 s: Error: etcdserver: unhealthy cluster; check"
     ):
-        await AfterTheRemoval({"kube-etcd-0", "kube-etcd-2"}).add()
+        await EtcdAfterRemoval({"kube-etcd-0", "kube-etcd-2"}).add()

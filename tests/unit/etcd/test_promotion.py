@@ -1,4 +1,4 @@
-"""The learner's first answer replaces the polls before its promotion."""
+"""The learner is promoted as soon as it first answers, without polling."""
 
 from unittest.mock import AsyncMock
 
@@ -14,7 +14,7 @@ from tests.support.scripted_etcd import ScriptedEtcd
 PROMOTION = ["kube-etcd-1 endpoint status", "promote b"]
 
 
-class Joining(ScriptedEtcd):
+class EtcdWithLearner(ScriptedEtcd):
     def __init__(self, *, answers=True, learner=True, in_sync=True):
         super().__init__()
         self.members[1].answers, self.members[1].learner = answers, learner
@@ -37,21 +37,21 @@ def outside_a_step(monkeypatch):
 
 
 @pytest.mark.parametrize("in_sync", [True, False])
-async def test_etcd_decides_after_one_question(in_sync):
-    etcd = Joining(in_sync=in_sync)
+async def test_promotion_is_sent_after_one_status_query(in_sync):
+    etcd = EtcdWithLearner(in_sync=in_sync)
     assert (await etcd.promote(), etcd.asked) == (in_sync, PROMOTION)
 
 
 @pytest.mark.parametrize(
     ("state", "member_id"), [({"answers": False}, "b"), ({"learner": False}, "b"), ({}, "f")]
 )
-async def test_what_is_not_the_new_learner_is_left_to_the_polls(state, member_id):
-    etcd = Joining(**state)
+async def test_no_promotion_is_sent_unless_the_new_learner_answers(state, member_id):
+    etcd = EtcdWithLearner(**state)
     assert (await etcd.promote(member_id), etcd.asked) == (False, PROMOTION[:1])
 
 
 async def test_nothing_is_sent_without_the_record():
-    etcd = Joining()
+    etcd = EtcdWithLearner()
     etcd.permit.check_before_change.side_effect = RecordGone("deleted")
     with pytest.raises(RecordGone):
         await etcd.promote()

@@ -25,7 +25,7 @@ def test_a_learner_is_never_worse_than_a_voter(n: int, healthy: int) -> None:
     assert as_learner >= tolerance_while_replacing(n, healthy, learner=False)
 
 
-def test_three_voters_with_one_failed_tolerate_nothing_and_no_second_failure() -> None:
+def test_three_voters_with_one_failed_tolerate_no_further_failure() -> None:
     assert tolerance_while_replacing(3, 2, learner=True) == 0
     assert tolerance_while_replacing(3, 2, learner=False) == 0
     assert tolerance_while_replacing(3, 1, learner=True) < 0
@@ -35,5 +35,5 @@ def test_five_voters_with_one_failed_tolerate_one_more() -> None:
     assert tolerance_while_replacing(5, 4, learner=True) == 1
 
 
-def test_five_voters_with_two_failed_bear_the_removal_of_one() -> None:
+def test_five_voters_with_two_failed_keep_the_quorum_during_a_replacement() -> None:
     assert tolerance_while_replacing(5, 3, learner=True) == 0

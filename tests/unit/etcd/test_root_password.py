@@ -1,4 +1,4 @@
-"""`etcdctl` logs in as root with a password that only the container has; a real etcd says whether it is right."""
+"""`etcdctl` logs in as root with a password that only the container has. Tested against a real etcd."""
 
 import os
 import subprocess
@@ -84,10 +84,10 @@ def test_the_containers_own_password_is_used(etcd: Path) -> None:
         answer = run(etcd, *etcdctl(USER_LIST, access, endpoint=ENDPOINT, seconds=30), **variables)
         said = answer.stdout.strip() or words_of(answer.stderr)
         assert expected in said, (variables, said)
-    assert "etcdctl user passwd" in way_out([said]), "the last one is refused with what mends it"
+    assert "etcdctl user passwd" in way_out([said]), "a wrong password is reported with its remedy"
 
 
-def test_where_etcdctl_logs_in_the_new_member_joins_as_a_voter() -> None:
+def test_new_member_joins_as_a_voter_if_etcdctl_logs_in() -> None:
     """A learner answers a login with `rpc not supported for learner` (seen on 3.5.35 and 3.6.16)."""
     request = ReplacementRequest(user_cluster="user-cluster-1")
     joins = []

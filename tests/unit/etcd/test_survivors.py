@@ -1,4 +1,4 @@
-"""Questions are asked one after the other in a pod: each takes its CPU from the member that serves there."""
+"""Read-only commands run one at a time in each pod, because they take CPU from the serving member."""
 
 import asyncio
 from typing import Any
@@ -11,10 +11,10 @@ from replace_etcd.etcd.client import EtcdClient
 from tests.support.recheck import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
 
-QUESTION = ["endpoint", "status", "-w", "json"]
+QUERY = ["endpoint", "status", "-w", "json"]
 
 
-class Pods:
+class BlockingPods:
     """Pods in which a command runs until the test lets it end."""
 
     def __init__(self) -> None:
@@ -30,43 +30,43 @@ class Pods:
 
 
 @pytest.fixture
-def pods(monkeypatch: pytest.MonkeyPatch) -> Pods:
-    found = Pods()
+def pods(monkeypatch: pytest.MonkeyPatch) -> BlockingPods:
+    found = BlockingPods()
     monkeypatch.setattr(ScriptedEtcd, "execute", staticmethod(found.execute))
     return found
 
 
 async def settled() -> None:
-    """Until everything that can go on has done so."""
+    """Yield to the event loop until every runnable task has run."""
     for _ in range(20):
         await asyncio.sleep(0)
 
 
-async def test_a_pod_is_asked_one_question_at_a_time_and_a_change_does_not_wait(
-    pods: Pods, monkeypatch: pytest.MonkeyPatch
+async def test_queries_queue_for_each_pod_and_changes_do_not(
+    pods: BlockingPods, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(client, "TURN_SECONDS", 600)  # on no machine is it over before the test is
-    asked = EtcdClient(ScriptedEtcd().tools())
+    monkeypatch.setattr(client, "TURN_SECONDS", 600)  # longer than the test takes on any machine
+    etcd = EtcdClient(ScriptedEtcd().tools())
     async with asyncio.TaskGroup() as group:
         for pod in ("kube-etcd-0", "kube-etcd-0", "kube-etcd-2"):
-            group.create_task(asked.ask(TARGET, pod, QUESTION))
+            group.create_task(etcd.ask(TARGET, pod, QUERY))
         await settled()
         assert pods.running == ["kube-etcd-0", "kube-etcd-2"]
-        group.create_task(asked.run(TARGET, "kube-etcd-0", ["member", "remove", "b1"]))
+        group.create_task(etcd.run(TARGET, "kube-etcd-0", ["member", "remove", "b1"]))
         await settled()
         assert pods.running == ["kube-etcd-0", "kube-etcd-2", "kube-etcd-0"]
         pods.may_end.set()
     assert len(pods.running) == 4
 
 
-async def test_a_question_that_hangs_does_not_hold_up_the_next(
-    pods: Pods, monkeypatch: pytest.MonkeyPatch
+async def test_hanging_query_does_not_block_the_next_query(
+    pods: BlockingPods, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(client, "TURN_SECONDS", 0.01)
-    asked = EtcdClient(ScriptedEtcd().tools())
+    etcd = EtcdClient(ScriptedEtcd().tools())
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         for _ in range(2):
-            group.create_task(asked.ask(TARGET, "kube-etcd-0", QUESTION))
-        for _ in range(2):  # the second one begins while the first one hangs
+            group.create_task(etcd.ask(TARGET, "kube-etcd-0", QUERY))
+        for _ in range(2):  # the second command starts while the first command hangs
             await pods.begun.acquire()
         pods.may_end.set()

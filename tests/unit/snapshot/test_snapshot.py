@@ -1,4 +1,4 @@
-"""The checksum that etcd appends, the room that a snapshot wants, and what stands against keeping one."""
+"""A snapshot's checksum, its space requirements, and how the worker stores it."""
 
 import asyncio
 import hashlib
@@ -39,7 +39,7 @@ def fed(*chunks: bytes) -> TrailingChecksum:
 
 
 @given(st.lists(st.integers(0, len(GOOD)), max_size=12))
-def test_it_does_not_matter_in_which_pieces_a_snapshot_comes(cuts: list[int]) -> None:
+def test_checksum_is_independent_of_chunk_sizes(cuts: list[int]) -> None:
     edges = [0, *sorted(cuts), len(GOOD)]
     checksum = fed(*(GOOD[one:other] for one, other in pairwise(edges)))
     assert checksum.is_valid
@@ -49,18 +49,18 @@ def test_it_does_not_matter_in_which_pieces_a_snapshot_comes(cuts: list[int]) ->
 
 
 @given(st.integers(0, len(GOOD) - 1))
-def test_a_single_wrong_byte_is_seen_wherever_it_is(place: int) -> None:
+def test_any_single_wrong_byte_is_detected(place: int) -> None:
     wrong = bytearray(GOOD)
     wrong[place] ^= 1
     assert not fed(bytes(wrong)).is_valid
 
 
 @pytest.mark.parametrize("size", [0, 1, 31, 32, 512, 1024, len(GOOD) - 1, len(GOOD) - 512])
-def test_a_file_that_is_cut_short_does_not_hold(size: int) -> None:
+def test_truncated_file_is_invalid(size: int) -> None:
     assert not fed(GOOD[:size]).is_valid
 
 
-def test_a_file_without_a_checksum_is_told_from_one_whose_checksum_is_wrong() -> None:
+def test_missing_checksum_is_distinguished_from_a_wrong_checksum() -> None:
     assert not fed(CONTENT).is_present
     assert fed(CONTENT, b"x" * 32).is_present
 
@@ -86,7 +86,7 @@ def test_the_available_blocks_are_read(df: str, free: int) -> None:
 
 
 @pytest.mark.parametrize("df", ["", "df: /snapshot: No such file or directory\n"])
-def test_what_is_not_from_df_is_no_number(df: str) -> None:
+def test_unexpected_df_output_is_rejected(df: str) -> None:
     with pytest.raises(ValueError, match="unexpected output of df"):
         free_bytes(df)
 
@@ -96,35 +96,33 @@ def test_the_status_of_3_5_and_of_3_6_is_read() -> None:
     assert (status.hash, status.revision, status.total_keys) == (7, 4, 9)
 
 
-def test_a_database_grows_while_it_is_saved() -> None:
+def test_needed_space_allows_for_database_growth() -> None:
     assert space_needed(0) > 0
     assert space_needed(8 * 2**30) > 8 * 2**30 * 1.05
 
 
-def test_nothing_stands_against_a_directory_that_is_there(tmp_path: Path) -> None:
+def test_existing_directory_is_accepted(tmp_path: Path) -> None:
     assert worker_side(Settings(snapshot_dir=tmp_path), 0) == ""
-    assert worker_side(Settings(), 2**60) == "", "none is to be kept"
+    assert worker_side(Settings(), 2**60) == "", "snapshots are disabled"
 
 
-def test_a_directory_that_is_not_there_or_has_no_room_is_named(tmp_path: Path) -> None:
+def test_missing_or_full_directory_is_reported(tmp_path: Path) -> None:
     missing, file = tmp_path / "missing", tmp_path / "file"
     file.touch()
     assert f"{missing} is not a directory" in worker_side(Settings(snapshot_dir=missing), 0)
     assert f"{file} is not a directory" in worker_side(Settings(snapshot_dir=file), 0)
-    against = worker_side(Settings(snapshot_dir=tmp_path), 2**60)
-    assert f"{tmp_path} on " in against
-    assert f"needs {space_needed(2**60) / 2**20:.1f} MiB" in against
+    problem = worker_side(Settings(snapshot_dir=tmp_path), 2**60)
+    assert f"{tmp_path} on " in problem
+    assert f"needs {space_needed(2**60) / 2**20:.1f} MiB" in problem
 
 
-def test_a_directory_that_may_not_be_written_is_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Asked of the system, since a read-only mount looks writable by its mode; root may write anywhere here."""
+def test_unwritable_directory_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`os.access` is patched because root may write anywhere. The mode bits would not reveal a read-only mount."""
     monkeypatch.setattr(os, "access", lambda path, _: path != tmp_path)
     assert "is not writable" in worker_side(Settings(snapshot_dir=tmp_path), 0)
 
 
-def test_only_what_is_kept_stays_and_nobody_else_may_read_it(tmp_path: Path) -> None:
+def test_only_kept_files_remain_and_they_are_private(tmp_path: Path) -> None:
     folder = folder_for(tmp_path, "user-cluster-1", "12345678")
     with SnapshotOnWorker(folder / "a-12345678-kube-etcd-0.db") as dropped:
         dropped.write(GOOD)
@@ -143,37 +141,37 @@ def test_only_what_is_kept_stays_and_nobody_else_may_read_it(tmp_path: Path) -> 
 
 
 async def nothing() -> None:
-    """Who waits has nobody to tell."""
+    """A `while_waiting` callback that does nothing."""
 
 
-async def test_whoever_waits_for_a_turn_is_heard_of(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An hour of silence would be taken for a replacement that is stuck."""
+async def test_queued_transfer_reports_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without progress for an hour, the replacement would count as stuck."""
     monkeypatch.setattr(on_worker, "WAITING_SECONDS", 0.01)
-    arrivals, heard = Transfers(Settings(snapshot_dir=tmp_path, snapshots_at_once=1)), asyncio.Event()
+    transfers, heard = Transfers(Settings(snapshot_dir=tmp_path, snapshots_at_once=1)), asyncio.Event()
 
     async def hear() -> None:
         heard.set()
 
     async def wait() -> None:
-        async with arrivals.turn(tmp_path, hear):
+        async with transfers.turn(tmp_path, hear):
             pass
 
-    async with arrivals.turn(tmp_path, nothing):
+    async with transfers.turn(tmp_path, nothing):
         waiting = asyncio.create_task(wait())
         await asyncio.wait_for(heard.wait(), 30)
         assert not waiting.done()
     await asyncio.wait_for(waiting, 30)
 
 
-async def test_only_so_many_are_on_their_way_at_once(tmp_path: Path) -> None:
-    arrivals = Transfers(Settings(snapshot_dir=tmp_path, snapshots_at_once=2))
+async def test_concurrent_transfers_are_limited(tmp_path: Path) -> None:
+    transfers = Transfers(Settings(snapshot_dir=tmp_path, snapshots_at_once=2))
     here: set[int] = set()
     seen: list[int] = []
 
     async def arrive(number: int) -> None:
-        async with arrivals.turn(tmp_path, nothing):
+        async with transfers.turn(tmp_path, nothing):
             here.add(number)
-            for _ in range(5):  # whoever may come, comes
+            for _ in range(5):  # let every admitted transfer enter
                 await asyncio.sleep(0)
             seen.append(len(here))
             here.remove(number)
@@ -182,32 +180,32 @@ async def test_only_so_many_are_on_their_way_at_once(tmp_path: Path) -> None:
     assert (len(seen), max(seen)) == (6, 2)
 
 
-async def test_two_on_their_way_do_not_count_on_the_same_room(tmp_path: Path) -> None:
-    arrivals = Transfers(Settings(snapshot_dir=tmp_path))
+async def test_concurrent_transfers_do_not_reserve_the_same_space(tmp_path: Path) -> None:
+    transfers = Transfers(Settings(snapshot_dir=tmp_path))
     more_than_half = int(shutil.disk_usage(tmp_path).free * 0.6)
-    async with arrivals.turn(tmp_path, nothing) as first, arrivals.turn(tmp_path, nothing) as second:
-        assert arrivals.refusal(first, more_than_half) == ""
-        against = arrivals.refusal(second, more_than_half)
-        assert "for other snapshots) has " in against
-    async with arrivals.turn(tmp_path, nothing) as third:
-        assert arrivals.refusal(third, more_than_half) == ""
+    async with transfers.turn(tmp_path, nothing) as first, transfers.turn(tmp_path, nothing) as second:
+        assert transfers.refusal(first, more_than_half) == ""
+        problem = transfers.refusal(second, more_than_half)
+        assert "for other snapshots) has " in problem
+    async with transfers.turn(tmp_path, nothing) as third:
+        assert transfers.refusal(third, more_than_half) == ""
 
 
-def test_what_has_come_is_counted_by_the_disk_itself(tmp_path: Path) -> None:
-    arrival = Transfer(tmp_path)
-    arrival.size = len(GOOD)
-    with SnapshotOnWorker(tmp_path / "a") as arrival.file:
-        arrival.file.write(GOOD[:1000])
-        assert arrival.missing == len(GOOD) - 1000
+def test_written_bytes_are_no_longer_reserved(tmp_path: Path) -> None:
+    transfer = Transfer(tmp_path)
+    transfer.size = len(GOOD)
+    with SnapshotOnWorker(tmp_path / "a") as transfer.file:
+        transfer.file.write(GOOD[:1000])
+        assert transfer.missing == len(GOOD) - 1000
 
 
-def test_a_snapshot_never_takes_the_place_of_another(tmp_path: Path) -> None:
+def test_existing_partial_file_is_never_overwritten(tmp_path: Path) -> None:
     with SnapshotOnWorker(tmp_path / "a.db") as first, pytest.raises(FileExistsError):
         SnapshotOnWorker(tmp_path / "a.db").__enter__()
     assert not first.path.exists()
 
 
-def test_what_this_runs_earlier_attempts_left_is_removed_and_nothing_else(tmp_path: Path) -> None:
+def test_only_partial_files_of_this_run_are_removed(tmp_path: Path) -> None:
     folder = folder_for(tmp_path, "u", "12345678")
     names = ["1-12345678-a.db.part", "1-12345678-a.db", "1-87654321-a.db.part"]
     for name in names:
