@@ -89,16 +89,17 @@ STEPS = (
 )
 SCHEDULE_RETRY_SECONDS = 5.0
 YOUNG_OBJECTS = 50_000
-"""Between two searches for garbage; with Python's default, one list of pods or nodes causes dozens."""
+"""Allocations between two garbage collections; with Python's default, one list of pods or nodes triggers dozens."""
 
 
 @asynccontextmanager
 async def working(
     client: Client, tools: Toolbox, interceptors: Sequence[Interceptor] = ()
 ) -> AsyncIterator[None]:
-    """Work on the task queue, and on the one beside it of the steps that wait for others (`StepOptions.waits`).
+    """Run the Temporal workers of the main task queue and of the queue for long waits (`StepOptions.waits`).
 
-    The first has every activity: of a replacement that began before there was a second, they all come to it.
+    The main queue has every activity: a replacement that was started by a release without the second queue sends all
+    its activities there.
     """
     settings = tools.settings
     activities = {
@@ -112,7 +113,7 @@ async def working(
     }
     common: dict[str, Any] = {
         "interceptors": [*interceptors, logs.StepLogs()],
-        # A cancel reaches an activity with a heartbeat; by default those are held back for 8 of 10 seconds.
+        # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.
         "max_heartbeat_throttle_interval": timedelta(seconds=2),
         "graceful_shutdown_timeout": timedelta(seconds=settings.graceful_shutdown_seconds),
     }
@@ -129,11 +130,11 @@ async def working(
             DeliverAudit,
         ],
         activities=list(activities.values()),
-        # Tests run the workflows in Temporal's sandbox, which finds what is not deterministic. It takes processor time
-        # for each task and payload, and imports the workflow's modules anew for each run.
+        # Only the tests run the workflows in Temporal's sandbox, which detects non-determinism. The sandbox costs CPU
+        # time for each task and payload, and reimports the workflow's modules for each run.
         workflow_runner=UnsandboxedWorkflowRunner(),
         max_concurrent_activities=settings.max_concurrent_activities,
-        # With too few pollers the backlog is one of workflow tasks, where the priorities of the steps do not count.
+        # With too few pollers, workflow tasks queue up, and the priorities of the steps have no effect on those.
         workflow_task_poller_behavior=PollerBehaviorAutoscaling(minimum=2, initial=5, maximum=50),
         workflow_failure_exception_types=[ValidationError],
         **common,
@@ -148,12 +149,12 @@ async def working(
     async with waits, steps:
         try:
             yield
-        finally:  # side by side: each may take the whole grace period
+        finally:  # concurrently: each shutdown may take the whole grace period
             await asyncio.gather(steps.shutdown(), waits.shutdown())
 
 
 async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Event) -> None:
-    """Try until it is written: for up to a minute after its own start, Temporal takes no Schedule."""
+    """Create or update the janitor's Schedule, with retries: Temporal rejects Schedules in its first minute."""
     log, problem = structlog.get_logger(), None
     while not stop.is_set():
         try:
@@ -170,7 +171,7 @@ async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Even
 
 
 async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> None:
-    """Check that both ends answer, then work until SIGTERM or SIGINT."""
+    """Check that Temporal and the API server respond, then run the worker until SIGTERM or SIGINT."""
     log = structlog.get_logger()
     runtime = serve_metrics(settings.metrics_address) if settings.metrics_address else None
     client = await service.connect(runtime, compresses=settings.compress_history)
@@ -208,7 +209,7 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
 
 
 def main() -> int:
-    """Exit code 0 after a stop, 2 where a setting or an end is wrong."""
+    """Run the worker; return 0 after a stop signal, or 2 if a setting is invalid or a server cannot be used."""
     try:
         settings = Settings()
     except ValidationError as error:
@@ -217,7 +218,7 @@ def main() -> int:
         return 2
     logs.configure(settings.log_format)
     _allow_open_files()
-    gc.freeze()  # what was imported stays, and need not be searched for garbage again and again
+    gc.freeze()  # imported modules live forever, so the garbage collector need not scan them
     gc.set_threshold(YOUNG_OBJECTS)
     try:
         with suppress(KeyboardInterrupt), _traces(settings) as traces:
@@ -241,7 +242,7 @@ def _traces(settings: Settings) -> AbstractContextManager[Sequence[Interceptor]]
 
 
 def _allow_open_files() -> None:
-    """Each step that waits keeps a connection, and many systems begin with 1024 files: take all that we may have."""
+    """Raise the open file limit to its maximum: each waiting step keeps a connection, and the default is often 1024."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

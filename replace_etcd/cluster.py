@@ -1,4 +1,4 @@
-"""The admin cluster as the activities see it: a Protocol, so that no activity imports a Kubernetes client.
+"""The interface to the admin cluster: a Protocol, so that no activity imports a Kubernetes client.
 
 Objects are plain JSON (`dict`), exactly as the API server sent them. A typed client drops fields that its release does
 not know, and a PodDisruptionBudget must be restored with every field that it had.
@@ -18,7 +18,7 @@ Sink = Callable[[bytes], Awaitable[None]]
 
 @dataclass(frozen=True)
 class Kind:
-    """A resource of the API: its group and version, its plural and its kind."""
+    """A resource type of the Kubernetes API: its group and version, its plural name and its kind."""
 
     api_version: str
     plural: str
@@ -60,19 +60,19 @@ USER_CLUSTER = Kind("onprem.cluster.gke.io/v1alpha1", "onpremuserclusters", "OnP
 
 @dataclass(frozen=True)
 class Eviction:
-    """The API server's answer to an eviction: admitted, or why not."""
+    """The API server's response to an eviction request: whether the eviction was admitted, and if not, why."""
 
     admitted: bool
     gone: bool = False
     status: int = 201
     reason: str = ""
     undecided: bool = False
-    """Not admitted because the pod or its budget changed during the request, which has to be repeated."""
+    """Not admitted because the pod or its PodDisruptionBudget changed during the request; repeat the request."""
 
 
 @dataclass(frozen=True)
 class CommandResult:
-    """A command that ended: its output and its exit code."""
+    """The output and the exit code of a command that ran in a container."""
 
     stdout: str
     stderr: str
@@ -80,13 +80,14 @@ class CommandResult:
 
 
 class AdminCluster(Protocol):
-    """What the activities need of the admin cluster.
+    """The operations that the activities perform on the admin cluster.
 
-    Errors: `ClusterError` and its subclasses if the API server refuses, `Unreachable` if there is no answer.
+    They raise `ClusterError` or a subclass if the API server rejects a request, and `Unreachable` if it does not
+    respond.
     """
 
     async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
-        """Read one object; None if there is none (404)."""
+        """Read one object; return None if it does not exist (404)."""
 
     async def find(
         self,
@@ -96,23 +97,23 @@ class AdminCluster(Protocol):
         fields: str | None = None,
         labels: str | None = None,
     ) -> list[Object]:
-        """Read a collection."""
+        """List the objects of a kind, optionally filtered by a field selector and a label selector."""
 
     def pages(
         self, kind: Kind, namespace: str | None = None, *, labels: str | None = None
     ) -> AsyncIterator[list[Object]]:
-        """Read a large collection in parts, so that neither the API server nor the worker holds all of it."""
+        """List a large collection page by page, so that neither the API server nor the worker holds all of it."""
 
     async def create(
         self, kind: Kind, manifest: Object, namespace: str | None = None, *, dry_run: bool = False
     ) -> Object:
-        """Create an object, or check its admission with `dry_run`; `Conflict` if the name is taken."""
+        """Create an object, or only test its admission with `dry_run`; raise `Conflict` if the name is taken."""
 
     async def replace(self, kind: Kind, manifest: Object) -> Object:
-        """Write a whole object; `Conflict` if its resourceVersion is not the current one."""
+        """Overwrite a whole object; raise `Conflict` if the manifest's resourceVersion is out of date."""
 
     async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
-        """Apply a JSON patch; `Invalid` if a `test` in it fails."""
+        """Apply a JSON patch; raise `Invalid` if one of its `test` operations fails."""
 
     async def delete(
         self,
@@ -124,12 +125,12 @@ class AdminCluster(Protocol):
         version: str | None = None,
         grace: int | None = None,
     ) -> None:
-        """Delete the object with this uid; done if it is gone, `Conflict` if the name has another uid."""
+        """Delete the object with this UID, if it still exists; raise `Conflict` if the name now has another UID."""
 
     async def evict(
         self, namespace: str, pod: str, *, uid: str, grace: int | None = None, dry_run: bool = False
     ) -> Eviction:
-        """Request the eviction of the pod with this uid."""
+        """Request the eviction of the pod with this UID."""
 
     async def wait_for(
         self,
@@ -142,9 +143,10 @@ class AdminCluster(Protocol):
         after: Object | None = None,
         exists: bool = False,
     ) -> Object | None:
-        """Watch one object (None once it is gone) until the condition is true; `NotYet` after the time limit.
+        """Watch one object until the condition is true, and return it; raise `NotYet` after the time limit.
 
-        One request is enough `after` a state of the object that the server has just told, or if it surely `exists`.
+        The condition receives None if the object does not exist. The initial list request is skipped if the caller
+        passes the object as it has just read it (`after`), or knows that the object `exists`.
         """
 
     async def execute(
@@ -152,7 +154,8 @@ class AdminCluster(Protocol):
     ) -> CommandResult:
         """Run a command in a container.
 
-        `NotStarted` if it was refused before it started, `OutcomeUnknown` if its end was not seen.
+        Raises `NotStarted` if the exec was rejected before the command started, and `OutcomeUnknown` if no exit code
+        arrived.
         """
 
     async def stream(
@@ -166,11 +169,11 @@ class AdminCluster(Protocol):
         seconds: float,
         silence: float,
     ) -> CommandResult:
-        """Run a command as `execute` does, and pass its output to the sink in chunks, as it comes.
+        """Run a command like `execute`, and pass its output to the sink in chunks as it arrives.
 
-        The next chunk is read only after the sink has taken the last one, and the result's own `stdout` is empty.
-        `OutcomeUnknown` also if nothing came for `silence` seconds. The output is complete only if this returns; an
-        error of the sink is raised unchanged.
+        The next chunk is read only after the sink has accepted the previous chunk, and the result's `stdout` is empty.
+        Also raises `OutcomeUnknown` if no data arrives for `silence` seconds. The output is complete only if this
+        method returns; an error of the sink is raised unchanged.
         """
 
     async def read_log(
@@ -183,7 +186,10 @@ class AdminCluster(Protocol):
         previous: bool = False,
         since_seconds: int | None = None,
     ) -> str:
-        """Return the last lines of a container's log, or of its `previous` run; `since_seconds` by the node's clock."""
+        """Return the last lines of a container's log, or of the log of its `previous` run.
+
+        `since_seconds` is measured by the node's clock.
+        """
 
     async def permitted(
         self,
@@ -195,13 +201,13 @@ class AdminCluster(Protocol):
         subresource: str = "",
         name: str = "",
     ) -> bool:
-        """Ask by SelfSubjectAccessReview whether this identity has a right; without a name, on every object."""
+        """Check a permission of the worker with a SelfSubjectAccessReview; without a name, for all objects."""
 
     async def rules(self, namespace: str) -> list[Object]:
-        """Return what this identity may do in a namespace, by SelfSubjectRulesReview: nothing if not all is known."""
+        """Return the worker's permissions in a namespace (SelfSubjectRulesReview); empty if they are incomplete."""
 
     async def version(self) -> str:
         """Return the API server's version."""
 
     def now(self) -> datetime | None:
-        """Return the API server's time, by its last answer; None if that did not tell it."""
+        """Return the API server's current time, estimated from its last response; None if that had no `Date`."""

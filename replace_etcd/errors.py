@@ -1,8 +1,8 @@
-"""Errors that say two things: whether a retry can help, and whether the outcome is known.
+"""The error classes. Each class says whether a retry can help, and whether the outcome of the request is known.
 
 Temporal retries an activity unless the error's type is in the policy's `non_retryable_error_types`. The type is the
-class name, so the classes below *are* the retry decision: `FINAL` lists those that no retry can fix, for steps before
-the point of no return (docs/contract.md, Stop and resume, 6).
+class name, so the classes below *are* the retry decision: `FINAL` lists the errors that no retry can fix, for steps
+before the point of no return (docs/contract.md, Stop and resume, 6).
 """
 
 from typing import ClassVar
@@ -12,7 +12,7 @@ class ReplacementError(Exception):
     """Base of every error that replace-etcd raises itself."""
 
     type_name: ClassVar[str]
-    """Its type in Temporal's histories; a class that was renamed keeps its released type."""
+    """The error's type in Temporal's histories; a class that was renamed keeps its released type."""
 
     def __init_subclass__(cls, released_as: str = "", **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
@@ -33,43 +33,43 @@ class ClusterError(ReplacementError):
 
 
 class Conflict(ClusterError):
-    """409: the object has another uid or version than the request named."""
+    """409: the object exists already, or its UID or resourceVersion differs from the one in the request."""
 
 
 class Forbidden(ClusterError):
-    """403: the worker's identity lacks a right."""
+    """403: the worker's identity lacks a permission."""
 
 
 class Unauthenticated(ClusterError):
-    """401: the API server does not accept the worker's identity; it can be renewed, so this is retried."""
+    """401: the API server rejects the worker's credentials. They can be renewed, so the step is retried."""
 
 
 class Invalid(ClusterError):
-    """400 or 422, or a request that no server version accepts: a defect, or a value that is refused."""
+    """400 or 422, or a request that no server version accepts: a bug, or a value that the API server rejects."""
 
 
 class Unreachable(ReplacementError):
-    """No answer came; whether a change was made is unknown until somebody checks."""
+    """The API server did not respond; whether the request took effect is unknown until the object is read again."""
 
 
 class OutcomeUnknown(ReplacementError):
-    """A command was started and its end was not seen; it may still run."""
+    """A command or request was sent but its result did not arrive; it may still be running, or take effect later."""
 
 
 class ConnectionLost(OutcomeUnknown, released_as="CutOff"):
-    """The connection broke before the command's exit code came; one that only reads may be run again."""
+    """The connection broke before the command's exit code arrived; a read-only command may be run again."""
 
 
 class NotStarted(ReplacementError):
-    """A command certainly never started: it was refused before."""
+    """A command in a container certainly never started, because the exec request was rejected."""
 
 
 class NotSent(NotStarted):
-    """A command did not start because of this worker: its rate limit, or its credentials; a retry may help."""
+    """The worker did not send a command, because of its rate limit or its credentials; a retry may help."""
 
 
 class CommandFailed(ReplacementError):
-    """A command in a container ended with an exit code that is not 0."""
+    """A command in a container ended with a non-zero exit code."""
 
     def __init__(self, command: str, exit_code: int, output: str) -> None:
         super().__init__(f"{command} ended with exit code {exit_code}: {output.strip()[-500:]}")
@@ -78,55 +78,58 @@ class CommandFailed(ReplacementError):
 
 
 class NotYet(ReplacementError):
-    """What a step waits for has not happened yet; nothing is wrong."""
+    """The condition that a step waits for is not met yet; nothing is wrong, and the step is retried."""
 
 
 class PreconditionFailed(ReplacementError, released_as="Moved"):
-    """Something is not as the plan has it, so that going on could do harm."""
+    """The cluster no longer matches the plan, so continuing could do harm."""
 
 
 class RecordGone(PreconditionFailed):
-    """Somebody deleted the record: after the removal the next attempt writes it again, before it the run rolls back."""
+    """The replacement's record was deleted.
+
+    Before the member's removal the run rolls back; after the removal the next attempt writes the record again.
+    """
 
 
 class NodeGone(PreconditionFailed):
-    """The node of the plan was deleted, or is another one of its name."""
+    """The node named in the plan was deleted, or replaced by another node with the same name."""
 
 
 class Recovered(PreconditionFailed):
-    """The failed member answers again, so there is nothing to replace."""
+    """The failed member responds again, so there is nothing to replace."""
 
 
 class LockLost(ReplacementError):
-    """Another attempt or run has the record: this one must not change anything."""
+    """Another attempt or run holds the lock on the record, so this attempt must not change anything."""
 
 
 class NoProgress(ReplacementError):
-    """What a step waits for has made no progress for too long: people decide."""
+    """The operation that a step waits for has made no progress for too long; an operator has to decide."""
 
 
 class CannotStart(NoProgress, released_as="NoProgress"):
-    """The diagnosis of the new member shows that waiting cannot help: people decide at once."""
+    """The diagnosis shows that the new member cannot start, so an operator is asked without further waiting."""
 
 
 class NewMemberDiffers(ReplacementError):
-    """The new member serves other data than the survivors; only people may remove a voter that serves."""
+    """The new member serves different data than the survivors; only an operator may remove a serving voter."""
 
 
 class RemovalForgotten(LockLost):
-    """The run was reset to a point before the removal, which the record knows of: the state has to be read again."""
+    """The workflow was reset to before the member's removal, but the record shows the removal: read the state again."""
 
 
 class EarlierChangesUnknown(ReplacementError, released_as="MoreToPutBack"):
-    """An earlier run may have changed more than this one knows: the record is read before anything is restored."""
+    """An earlier run may have made changes that this run does not know of: read the record before restoring."""
 
 
 class UtilityPodGone(ReplacementError):
-    """Somebody deleted the utility Pod, which is needed to wipe the volume: another one has to be created."""
+    """The utility Pod, which is needed to wipe the volume, was deleted and has to be created again."""
 
 
 class VolumeTaken(ReplacementError):
-    """A pod that nobody deletes uses the volume that is to be wiped: it has to be evicted again."""
+    """A pod that is not terminating uses the volume that is to be wiped; the pod has to be evicted again."""
 
 
 class DrainBlocked(ReplacementError):
@@ -134,11 +137,11 @@ class DrainBlocked(ReplacementError):
 
 
 class SnapshotDamaged(ReplacementError):
-    """A snapshot is incomplete or fails its check; another one, of another survivor, may be good."""
+    """A snapshot is incomplete or fails verification; a snapshot of another survivor may be good."""
 
 
 class SnapshotRefused(ReplacementError):
-    """No snapshot can be taken or kept; nothing was removed."""
+    """No snapshot can be taken or stored; the member was not removed."""
 
 
 class RemovalDidNotStart(ReplacementError):
@@ -152,12 +155,12 @@ FINAL = [
         *(DrainBlocked, SnapshotRefused, RemovalDidNotStart),
     )
 ]
-# These end even compensations and steps after the removal.
+# These errors are not retried even in compensations and in steps after the member's removal.
 LATE = [
     error.type_name
     for error in (
-        *(LockLost, RemovalForgotten),  # another run has the record, so this one may not act
-        *(NoProgress, NewMemberDiffers),  # people decide
+        *(LockLost, RemovalForgotten),  # another run holds the record, so this run may not act
+        *(NoProgress, NewMemberDiffers),  # an operator has to decide
         *(UtilityPodGone, VolumeTaken),  # the volume has to be freed again
         EarlierChangesUnknown,  # the record has to be read first
     )

@@ -8,15 +8,15 @@ from pydantic import AfterValidator, Field, SecretStr, StringConstraints, field_
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 PUBLIC_UTILITY_IMAGE = "quay.io/k0sproject/etcd:v3.6.14"
-"""For products without an image of their own that has a shell and `etcdctl`: Alpine with etcd's programs."""
+"""The utility image for products that have no image with a shell and `etcdctl`: Alpine with etcd's binaries."""
 
 NOT_ADMIN_CLUSTERS = ("waits", "node", "all", "plan")
-"""What follows the first dot in a task queue or a workflow id where the admin cluster has no name."""
+"""Reserved names: without an admin cluster name, these words follow the first dot of task queues and workflow IDs."""
 
 
 def _is_unambiguous(name: str) -> str:
     if name in NOT_ADMIN_CLUSTERS:
-        raise ValueError(f"{name} already has a meaning in the names of task queues and workflows")
+        raise ValueError(f"{name} is reserved in the names of task queues and workflows")
     return name
 
 
@@ -25,16 +25,16 @@ AdminClusterName = Annotated[
     StringConstraints(max_length=63, pattern="^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$"),
     AfterValidator(_is_unambiguous),
 ]
-"""Empty for one that has a Temporal namespace to itself."""
+"""The name of an admin cluster; empty if the admin cluster has its own Temporal namespace."""
 
 
 def task_queue_of(admin_cluster: str) -> str:
-    """The task queue of a named admin cluster whose workers name no other."""
+    """Return the default task queue of a named admin cluster."""
     return f"replace-etcd.{admin_cluster}"
 
 
 def _audit_file() -> str:
-    """The directory for persistent state in the XDG base directory specification."""
+    """Return the URL of the default audit database: a SQLite file in the XDG state directory."""
     state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
     return f"sqlite:///{Path(state) / 'replace-etcd' / 'audit.db'}"
 
@@ -44,9 +44,10 @@ def _names(text: str) -> list[str]:
 
 
 class Settings(BaseSettings):
-    """Each field is the variable `REPLACE_ETCD_` and its name in capitals; names of objects default to the vendor's.
+    """The worker's settings. Each field is read from `REPLACE_ETCD_` followed by its name in upper case.
 
-    Addresses and credentials are not here: they come from `KUBECONFIG` or the service account, and from `TEMPORAL_*`.
+    Names of Kubernetes objects default to the vendor's. The addresses and credentials of Kubernetes and Temporal are
+    not here: they come from `KUBECONFIG` or the service account, and from `TEMPORAL_*`.
     """
 
     model_config = SettingsConfigDict(env_prefix="REPLACE_ETCD_", frozen=True)
@@ -56,7 +57,7 @@ class Settings(BaseSettings):
     )
     task_queue: str = "replace-etcd"
     context: str | None = Field(
-        default=None, description="context of the kubeconfig; by default its current one"
+        default=None, description="context of the kubeconfig; by default the current context"
     )
 
     stateful_set: str = "kube-etcd"
@@ -82,13 +83,13 @@ class Settings(BaseSettings):
 
     utility_image: str = Field(
         default="gcr.io/gke-on-prem-release/etcd-util:latest",
-        description=f"image of the utility Pod; where it is not set, {PUBLIC_UTILITY_IMAGE} for other products' etcd",
+        description=f"image of the utility Pod; if unset, other products' etcd uses {PUBLIC_UTILITY_IMAGE}",
     )
     utility_name_prefix: str = "etcd-utility"
     client_secret: str | None = Field(
         default=None,
-        description="Secrets with tls.crt and tls.key of etcd's root, or as NAME/KEY with its password, separated by"
-        " commas, where authentication is on and the pods lack them; {stateful_set} stands for the StatefulSet's name",
+        description="comma-separated Secrets with etcd's root credentials (NAME for tls.crt and tls.key, NAME/KEY for a"
+        " password), if authentication is on and the pods lack them; {stateful_set} expands to the StatefulSet's name",
     )
     management_namespace_suffix: str = "-gke-onprem-mgmt"
 
@@ -104,7 +105,7 @@ class Settings(BaseSettings):
         description="user clusters in which to look for interrupted replacements, separated by commas; by default all",
     )
     janitor_interval_seconds: float = Field(
-        default=60.0, ge=0, description="interval of the search for interrupted replacements; 0 is never"
+        default=60.0, ge=0, description="interval of the search for interrupted replacements; 0 disables it"
     )
     stuck_after_seconds: float = Field(
         default=3600.0, gt=0, description="a replacement without progress for this long raises an alarm"
@@ -129,7 +130,9 @@ class Settings(BaseSettings):
         default=None, description="integration key of PagerDuty's Events API v2"
     )
     notify_pagerduty_url: str = "https://events.pagerduty.com/v2/enqueue"
-    notify_seconds: float = Field(default=10.0, gt=0, description="time limit of one receiver")
+    notify_seconds: float = Field(
+        default=10.0, gt=0, description="timeout for sending a notification to one receiver"
+    )
 
     failure_probe_seconds: float = Field(
         default=10.0, ge=0, description="how long the member must fail before its pod is evicted"
@@ -139,14 +142,14 @@ class Settings(BaseSettings):
     api_qps: float = Field(
         default=100.0,
         ge=0,
-        description="requests a second of the whole worker to the API server; 0 is no limit",
+        description="requests per second from this worker to the API server; 0 is no limit",
     )
-    api_burst: int = Field(default=200, ge=1, description="requests to the API server at once, after a pause")
-    max_concurrent_activities: int = Field(default=50, ge=1, description="steps at the same time")
+    api_burst: int = Field(default=200, ge=1, description="burst size of requests to the API server")
+    max_concurrent_activities: int = Field(default=50, ge=1, description="maximum number of concurrent steps")
     max_concurrent_waits: int = Field(
         default=1000,
         ge=50,
-        description="steps at the same time that only wait: for a node, a drain, a catch-up or a person",
+        description="maximum number of concurrent steps that only wait: for a node, a drain, a catch-up or an operator",
     )
     probe_address: str | None = Field(
         default=None,
@@ -169,13 +172,13 @@ class Settings(BaseSettings):
 
     @property
     def client_secrets(self) -> list[str]:
-        """Each entry of `client_secret`."""
+        """The comma-separated entries of `client_secret`, as a list."""
         return _names(self.client_secret or "")
 
     @model_validator(mode="before")
     @classmethod
     def _name_task_queue(cls, given: Any) -> Any:
-        """A named admin cluster has a task queue of its own, unless one is set."""
+        """Give a named admin cluster its own task queue, unless a task queue is set explicitly."""
         if isinstance(given, dict) and (name := given.get("admin_cluster")) and "task_queue" not in given:
             return {**given, "task_queue": task_queue_of(name)}
         return given
@@ -183,7 +186,7 @@ class Settings(BaseSettings):
     @field_validator("notify_webhook_url", "notify_slack_url")
     @classmethod
     def _check_url(cls, value: SecretStr | None) -> SecretStr | None:
-        """The message does not repeat the URL, which may be a secret."""
+        """Require an HTTP or HTTPS URL. The error does not quote the URL, which may contain a secret."""
         if value is not None and not value.get_secret_value().startswith(("http://", "https://")):
             raise ValueError("is not an http:// or https:// URL")
         return value
@@ -191,5 +194,5 @@ class Settings(BaseSettings):
     @field_validator("namespaces", mode="before")
     @classmethod
     def _split(cls, value: Any) -> Any:
-        """An environment variable has the names separated by commas, not as JSON."""
+        """Parse the environment variable as comma-separated names instead of as JSON."""
         return _names(value) if isinstance(value, str) else value

@@ -1,4 +1,4 @@
-"""What `worker.py` builds once and passes to every activity."""
+"""The dependencies that `worker.py` builds once and passes to every activity."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -15,7 +15,7 @@ QUESTIONS_AT_ONCE = 32
 
 @dataclass(frozen=True)
 class TemporalIdentity:
-    """Which Temporal runs this worker: the same workflow id can exist in another one."""
+    """Identifies the worker's Temporal cluster and namespace; the same workflow ID can exist in other namespaces."""
 
     cluster_id: str
     namespace: str
@@ -32,11 +32,11 @@ class Toolbox:
     audit: AuditLog | None = None
     messenger: Messenger | None = None
     records: dict[str, tuple[Object, Record]] = field(default_factory=dict)
-    """By user cluster, the record as a step of this worker has left it: the next step need not read it first."""
+    """A cache of the record as this worker last wrote it, by user cluster; it saves the next step a read."""
     without_shell: set[str] = field(default_factory=set)
-    """The user clusters whose image of etcd has none, so that one exec can ask only one question."""
+    """The user clusters whose etcd image has no shell, so that each exec can run only one `etcdctl` command."""
     asked_apart: set[str] = field(default_factory=set)
-    """The user clusters whose members do not reach each other's client URLs: each is asked in its own pod."""
+    """The user clusters whose members cannot reach each other's client URLs; each member is queried in its own pod."""
     nodes: NodeList = field(default_factory=NodeList)
     questions: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(QUESTIONS_AT_ONCE))
-    """Limits the steps that poll, so that hundreds of them leave capacity of the API server to the others."""
+    """Limits concurrent polls, so that hundreds of waiting steps leave API server capacity for the other steps."""

@@ -1,1 +1,1 @@
-"""The admin cluster: access, patches, evictions, and what its objects say."""
+"""Kubernetes: the API client, the edits that a replacement makes, and functions that interpret objects."""

@@ -1,6 +1,7 @@
-"""The stop for the whole fleet, without a redeployment: while one ConfigMap exists, no member is removed.
+"""The emergency stop for all replacements, without a redeployment: while a ConfigMap exists, no member is removed.
 
-`kubectl create configmap -n kube-system replace-etcd-stop --from-literal=reason=...` sets it; deleting it lifts it.
+`kubectl create configmap -n kube-system replace-etcd-stop --from-literal=reason=...` sets the stop; deleting the
+ConfigMap lifts it.
 """
 
 from replace_etcd.cluster import CONFIG_MAP
@@ -8,7 +9,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 async def stop_reason(tools: Toolbox) -> str | None:
-    """Return why no replacement may go on; None if there is no stop."""
+    """Return the message of the emergency stop; None if the stop ConfigMap does not exist."""
     namespace, _, name = tools.settings.stop_config_map.partition("/")
     found = await tools.cluster.get(CONFIG_MAP, name, namespace)
     if found is None:

@@ -1,7 +1,8 @@
-"""The kubectl commands of a way out, each as one line for a POSIX shell; pure.
+"""Builds the kubectl commands that remedies print, each as one line for a POSIX shell; no I/O.
 
 A change of the pod template starts a rollout, which consults neither etcd nor a PodDisruptionBudget. With one member
-down it would restart a survivor and cost the quorum. So every edit sets `OnDelete` in the same patch, or before it.
+down, the rollout would restart a survivor and lose the quorum. So every edit sets the update strategy `OnDelete`, in
+the same patch or before it.
 """
 
 import json
@@ -14,7 +15,7 @@ _ON_DELETE: Object = {"type": "OnDelete"}
 
 
 def kubectl(namespace: str, *words: str) -> str:
-    """Return a command, quoted for a shell; without a namespace for objects that have none."""
+    """Return a kubectl command, quoted for a shell; the namespace is empty for cluster-scoped objects."""
     return shlex.join(["kubectl", *(["-n", namespace] if namespace else []), *words])
 
 
@@ -25,14 +26,15 @@ def patch(namespace: str, kind: str, name: str, change: Object | Patch) -> str:
 
 
 def delete_pod(namespace: str, pod: str) -> str:
-    """Return the command after which the StatefulSet creates the pod again, from the current template."""
+    """Return the command that deletes a pod, which the StatefulSet then recreates from the current template."""
     return kubectl(namespace, "delete", "pod", pod)
 
 
 def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | None = None) -> list[str]:
-    """Return the commands that change a ConfigMap of etcd: by a patch, or without one in an editor.
+    """Return the commands that change a ConfigMap of etcd, with a patch or, if none is given, in an editor.
 
-    Controllers such as Reloader answer a changed ConfigMap with a change of the pod template.
+    The first command stops rollouts, because controllers such as Reloader change the pod template when a ConfigMap
+    changes.
     """
     namespace, _ = _names(stateful_set)
     edit = (
@@ -60,12 +62,12 @@ def edit_template(stateful_set: Object, operations: Patch) -> str:
 
 
 def removal(path: str, field: str, value: object) -> Patch:
-    """Return the operations that remove an item of a list, only if it is still the one with this value."""
+    """Return the JSON patch operations that remove a list item, provided that its `field` still has this value."""
     return [{"op": "test", "path": path + field, "value": value}, {"op": "remove", "path": path}]
 
 
 def stop_rollouts(stateful_set: Object) -> str:
-    """Return the command after which no change of the pod template restarts a pod."""
+    """Return the command that sets `OnDelete`, so that changes of the pod template restart no pod."""
     return edit_template(stateful_set, [])
 
 
@@ -76,9 +78,9 @@ def edit_by_hand(stateful_set: Object) -> list[str]:
 
 
 def return_to_template_of(stateful_set: Object, pod: Object) -> list[str]:
-    """Return the commands that give the StatefulSet the template from which this pod was created.
+    """Return the commands that revert the StatefulSet to the template from which this pod was created.
 
-    `rollout undo` alone goes to the previous revision, which no running pod may have, and starts a rollout.
+    A plain `rollout undo` reverts to the previous revision, which no running pod may have, and starts a rollout.
     """
     namespace, name = _names(stateful_set)
     revision = pod["metadata"]["labels"]["controller-revision-hash"]
@@ -88,12 +90,12 @@ def return_to_template_of(stateful_set: Object, pod: Object) -> list[str]:
 
 
 def set_strategy(namespace: str, name: str, strategy: Object) -> str:
-    """Return the command that sets the update strategy. It may start a rollout: only while every member is healthy."""
+    """Return the command that sets the update strategy. It may start a rollout, so all members must be healthy."""
     return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])
 
 
 def afterwards(stateful_set: Object) -> str:
-    """Say what an edit of the template leaves to do; nothing if the strategy was `OnDelete`."""
+    """Return the reminder to restore the update strategy after a template edit; empty if it was `OnDelete` already."""
     strategy = stateful_set["spec"].get("updateStrategy", _ON_DELETE)
     if strategy == _ON_DELETE:
         return ""

@@ -1,4 +1,4 @@
-"""The commands behind `make programs` and `make lock-programs`: fill the cache, or renew the lock."""
+"""The commands behind `make programs` and `make lock-programs`: fill the cache, or update the lock file."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ def _fetch_all(programs: list[Program], *, retry: bool) -> bool:
     missing: defaultdict[str, list[Program]] = defaultdict(list)
     for program in programs:
         try:
-            fetch(program, retry=retry and not missing, announce=_say)
+            fetch(program, retry=retry and not missing, announce=_print)
         except ProgramUnavailable as error:
             missing[str(error)].append(program)
     for reason, names in missing.items():
-        _say(f"Not fetched: {', '.join(names)}: {reason}")
+        _print(f"Not fetched: {', '.join(names)}: {reason}")
     return not missing
 
 
 async def _renew_lock() -> int:
-    from replace_etcd.programs import channel  # noqa: PLC0415 - `fetch` with a full cache does without py-rattler
+    from replace_etcd.programs import channel  # noqa: PLC0415 - `fetch` with a full cache does not need py-rattler
 
     lock: defaultdict[str, dict[str, object]] = defaultdict(dict)
     for platform in PLATFORMS.values():
@@ -50,19 +50,19 @@ async def _renew_lock() -> int:
             try:
                 found = await channel.newest(program, platform)
             except channel.ChannelUnreachable as error:
-                _say(f"The lock is unchanged: {error}")
+                _print(f"The lock file is unchanged: {error}")
                 return 1
             except ProgramUnavailable as error:
-                _say(f"{platform}: {program} is left out: {error}")
+                _print(f"{platform}: {program} is left out: {error}")
             else:
                 packages = [asdict(package) for package in found.packages]
                 lock[platform][program] = {"version": found.version, "packages": packages}
-                _say(f"{platform}: {program} {found.version}")
+                _print(f"{platform}: {program} {found.version}")
     LOCK_FILE.write_text(json.dumps(lock, indent=1) + "\n")
     return 0
 
 
-def _say(line: str) -> None:
+def _print(line: str) -> None:
     sys.stderr.write(f"{line}\n")
 
 

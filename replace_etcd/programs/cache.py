@@ -24,7 +24,7 @@ UNREACHABLE_FILE = "unreachable"
 
 
 def cache_folder() -> Path:
-    """Return the folder that holds every fetched program; it may be deleted while none of them runs."""
+    """Return the folder that holds all fetched programs; it may be deleted while none of them is running."""
     named = Path(os.environ.get("XDG_CACHE_HOME", ""))
     return (named if named.is_absolute() else Path.home() / ".cache") / "replace-etcd" / "programs"
 
@@ -54,7 +54,7 @@ def fetch(program: Program, *, retry: bool = False, announce: Callable[[str], No
                     _install(wanted, retry=retry, announce=announce)
     except OSError as error:
         raise ProgramUnavailable(
-            f"the cache cannot be written: {error}; XDG_CACHE_HOME names another folder"
+            f"the cache cannot be written: {error}; set XDG_CACHE_HOME to another folder"
         ) from error
     return prefix / "bin"
 

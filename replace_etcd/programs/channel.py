@@ -1,4 +1,4 @@
-"""Everything that talks to conda-forge, through py-rattler: downloading what is locked, and solving for a new lock.
+"""Accesses conda-forge through py-rattler: downloads the locked packages, and resolves packages for a new lock.
 
 A mirror is taken from conda's settings (CONDA_CHANNEL_ALIAS; `custom_channels` or `channel_alias` in `.condarc`) or
 from pixi's. py-rattler itself reads HTTPS_PROXY, NO_PROXY and SSL_CERT_FILE.
@@ -49,13 +49,13 @@ from replace_etcd.programs.lock import (
 PROBE_SECONDS = 15.0
 STALL_SECONDS = 180.0
 PARALLEL_DOWNLOADS = 4
-HIDDEN_CAUSE = "Request failed after"  # all that py-rattler says of a download whose connection failed
+HIDDEN_CAUSE = "Request failed after"  # py-rattler's whole message if the connection of a download fails
 # The oldest system that the locked packages must run on; the wheels of requirements.lock need the same glibc.
 OLDEST_SYSTEM = {"__glibc": "2.28", "__linux": "4.18", "__unix": "0"}
 
 
 class ChannelUnreachable(ProgramUnavailable):
-    """The channel delivers nothing, so no other program is worth trying."""
+    """The conda channel cannot be reached, so fetching other programs would fail too."""
 
 
 async def assemble(program: LockedProgram, staging: Path, prefix: Path) -> Path:
@@ -134,7 +134,7 @@ def _channel() -> Channel:
 
 
 def _conda_settings() -> dict[str, object]:
-    """Merge conda's files; a later one overrides an earlier one, as in conda."""
+    """Merge conda's configuration files; as in conda, a later file overrides an earlier file."""
     settings: dict[str, object] = {}
     for name in ("/etc/conda/.condarc", "~/.config/conda/.condarc", "~/.condarc", os.environ.get("CONDARC")):
         if name and os.path.isfile(file := Path(name).expanduser()):
@@ -163,7 +163,7 @@ async def _probe(client: Client, base_url: str, staging: Path) -> None:
 
 
 async def _connection_error(staging: Path) -> str:
-    """Ask for the channel's index: only for that request does py-rattler say why a connection failed."""
+    """Return why connections to the channel fail. py-rattler reports the cause only when it requests the index."""
     gateway = Gateway(client=_client(retries=0), cache_dir=staging / "index")
     try:
         await asyncio.wait_for(
@@ -176,7 +176,7 @@ async def _connection_error(staging: Path) -> str:
 
 @dataclass
 class _TimedWriter:
-    """A file that remembers when it was last written: a slow download may go on, a stalled one may not."""
+    """A file that records the time of its last write, to distinguish a slow download from a stalled download."""
 
     file: BinaryIO
     written_at: float = field(default_factory=time.monotonic)
@@ -186,15 +186,17 @@ class _TimedWriter:
         return self.file.write(chunk)
 
 
-async def _download(client: Client, base_url: str, package: Package, target: Path, patience: float) -> None:
+async def _download(
+    client: Client, base_url: str, package: Package, target: Path, stall_seconds: float
+) -> None:
     with target.open("wb") as file:
         writer = _TimedWriter(file)
         download = asyncio.create_task(download_to_writer(client, base_url + package.file, writer))
         try:
             while not download.done():
-                remaining = writer.written_at + patience - time.monotonic()
+                remaining = writer.written_at + stall_seconds - time.monotonic()
                 if remaining <= 0:
-                    raise ProgramUnavailable(f"no data of {package.file} came for {patience:.0f} s")
+                    raise ProgramUnavailable(f"no data of {package.file} arrived for {stall_seconds:.0f} s")
                 await asyncio.wait([download], timeout=remaining)
         finally:
             download.cancel()
@@ -212,6 +214,6 @@ def _verify(package: Package, archive: Path) -> None:
 
 
 def _one_line(error: BaseException) -> str:
-    """Return an error's words without line breaks, and without the password or token of a mirror's URL."""
+    """Return an error's message on one line, without the password or token in a mirror's URL."""
     words = " ".join(str(error).replace("\nCaused by:", ":").split())
     return re.sub(r"(?<=://)[^/@\s]+(?=@)|(?<=/t/)[^/\s]+", "***", words)

@@ -1,6 +1,6 @@
-"""The programs, and the lock that pins each package of theirs by file name and SHA-256.
+"""The external programs, and the lock file that pins each of their packages by file name and SHA-256.
 
-The lock holds no address: the channel is known by its name, so a mirror serves the same files.
+The lock file contains no URLs, so the same packages can be fetched from any mirror of the channel.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ REQUIREMENTS = {
 
 @dataclass(frozen=True)
 class Package:
-    """One archive of the channel."""
+    """One package archive in the conda channel."""
 
     file: str
-    """Its path in the channel, such as `noarch/tzdata-2025b-h78e105d_0.conda`."""
+    """The archive's path in the channel, such as `noarch/tzdata-2025b-h78e105d_0.conda`."""
     sha256: str
     size: int
 
@@ -59,13 +59,13 @@ class LockedProgram:
 
     @property
     def folder_name(self) -> str:
-        """A name that changes with any package, so that checkouts with different locks can share a cache."""
+        """The program's folder in the cache. It includes a hash of all packages, so checkouts can share a cache."""
         digest = hashlib.sha256("".join(package.sha256 for package in self.packages).encode()).hexdigest()
         return f"{self.name}-{self.version}-{digest[:12]}"
 
 
 def locked_programs() -> dict[str, LockedProgram]:
-    """Read what the lock has for this machine's platform."""
+    """Read the programs that the lock file pins for this machine's platform."""
     entries = json.loads(LOCK_FILE.read_text()).get(PLATFORMS.get(_machine()), {})
     return {
         name: LockedProgram(name, entry["version"], tuple(Package(**fields) for fields in entry["packages"]))

@@ -1,1 +1,1 @@
-"""What the worker and the commands need as processes: logs, probes, rate limits and small helpers."""
+"""Process-level support for the worker and the commands: logs, probes, rate limits and small helpers."""

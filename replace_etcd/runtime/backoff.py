@@ -1,7 +1,8 @@
-"""The pause between polls of etcd, which announces neither that a learner is in sync nor that a voter is healthy.
+"""The pause between polls of etcd, which does not announce when a learner has caught up or a voter is healthy.
 
-Each poll runs a command in every member's pod, through the API server. A learner is in sync after seconds or an hour: a
-fixed pause would be too long for one, or cause thousands of needless commands for the other, times every replacement.
+Each poll runs a command in every member's pod, through the API server. A learner may catch up in seconds or in an hour.
+A fixed pause would either delay the fast case, or cause thousands of needless commands per replacement in the slow
+case.
 """
 
 from __future__ import annotations
@@ -11,5 +12,5 @@ SHARE = 0.1
 
 
 def pause_after(waited: float) -> float:
-    """Return the seconds until the next poll: a tenth of the time waited so far, so that the delay is never more."""
+    """Return the seconds until the next poll: a tenth of the time waited so far, but between 0.2 and 5 seconds."""
     return min(max(SHORTEST_SECONDS, SHARE * waited), LONGEST_SECONDS)

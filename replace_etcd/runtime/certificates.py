@@ -1,4 +1,4 @@
-"""When certificates expire, read from their PEM text; pure.
+"""Reads the expiry times of PEM certificates; no I/O.
 
 A certificate that expires during a replacement looks like another failed member.
 """
@@ -9,7 +9,7 @@ from cryptography import x509
 
 from replace_etcd.models import Message
 
-RENEW = "renew them without restarting a member (etcd reads its certificate anew for each connection)"
+RENEW = "renew them without restarting a member (etcd reads its certificate again for each connection)"
 
 
 class Certificate(Message):
@@ -28,7 +28,7 @@ def parse_certificates(pem: str) -> list[Certificate]:
 
 
 def time_left(certificate: Certificate, now: datetime) -> str:
-    """Say how long the certificate is still valid, in days or hours."""
+    """Describe how long the certificate is still valid, in days or hours, or when it expired."""
     left = certificate.not_after - now
     if left <= timedelta(0):
         return f"expired {certificate.not_after:%Y-%m-%d %H:%M} UTC"
@@ -37,7 +37,7 @@ def time_left(certificate: Certificate, now: datetime) -> str:
 
 
 def expire_too_soon(found: list[Certificate], needed: timedelta, now: datetime) -> str:
-    """Say how long certificates are valid if one of them expires too soon; empty if none does."""
+    """Return a message with a remedy if any certificate expires within the `needed` time; otherwise empty."""
     if all(one.not_after - now >= needed for one in found):
         return ""
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)

@@ -1,10 +1,10 @@
-"""Tells whether a file that is read again and again has changed since."""
+"""Detects whether a file has changed since it was last read."""
 
 from pathlib import Path
 
 
 def file_stamp(path: Path) -> tuple[int, ...]:
-    """Return what differs as soon as somebody has written or replaced the file; empty if there is none."""
+    """Return a value that changes whenever the file is written or replaced; empty if the file does not exist."""
     try:
         seen = path.stat()
     except OSError:

@@ -1,6 +1,6 @@
-"""`asyncio.gather` that stops the other tasks when one fails.
+"""A variant of `asyncio.gather` that cancels the other tasks when one task fails.
 
-Otherwise a failed step would go on asking etcd or evicting pods while the next attempt runs.
+Otherwise a failed step would keep querying etcd or evicting pods while its next attempt runs.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ async def gather(*works: Work[A]) -> tuple[A, ...]: ...
 
 
 async def gather(*works: Work[Any]) -> tuple[Any, ...]:
-    """Return the results in order; if one fails, stop the others, then raise its error."""
+    """Run coroutines concurrently and return their results in order; if one fails, cancel the rest and raise."""
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(work) for work in works]

@@ -1,6 +1,6 @@
-"""One list of all nodes for the preflights that need it at the same time.
+"""Shares one request for the list of all nodes among concurrent preflights.
 
-After the loss of a node there may be hundreds of them, and each list has every node of the admin cluster.
+After the loss of a node, hundreds of preflights may run at once, and each list has every node of the admin cluster.
 """
 
 import asyncio
@@ -9,20 +9,20 @@ from replace_etcd.cluster import NODE, AdminCluster, Object
 
 
 class NodeList:
-    """Lists the nodes, one request at a time; those who have waited for the same request share its answer."""
+    """Lists the nodes, one request at a time; all callers that arrive during a request share the next request."""
 
     def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        self._asked = self._answered = 0
+        self._lock = asyncio.Lock()
+        self._calls = self._served_calls = 0
         self._nodes: list[Object] = []
 
     async def read(self, cluster: AdminCluster) -> list[Object]:
-        """Return the answer to a request that was sent after this call began; only for reading."""
-        self._asked += 1
-        mine = self._asked
-        async with self._turn:
-            if self._answered < mine:
-                waiting = self._asked
+        """Return the nodes from a request sent after this call began. The list is shared: do not modify it."""
+        self._calls += 1
+        this_call = self._calls
+        async with self._lock:
+            if self._served_calls < this_call:
+                waiting = self._calls
                 self._nodes = await cluster.find(NODE)
-                self._answered = waiting
+                self._served_calls = waiting
             return self._nodes

@@ -1,8 +1,8 @@
-"""Ends a process with its own exit code, although Temporal's SDK has native threads.
+"""Exits a process with the intended exit code, although Temporal's SDK has native threads.
 
 If such a thread calls into Python while the interpreter shuts down, the process aborts with SIGABRT, about once in
-thirty times under load. A worker that has reported why it cannot start would then look like a crash. So this runs the
-exit functions, flushes the streams, and skips the shutdown of the interpreter.
+thirty times under load. A worker that has reported why it cannot start would then appear to have crashed. So this
+module runs the exit functions, flushes the streams, and skips the shutdown of the interpreter.
 """
 
 import atexit

@@ -1,7 +1,7 @@
 """A rate limit: a token bucket, as in client-go (https://pkg.go.dev/k8s.io/client-go/util/flowcontrol).
 
-The worker has one for the API server, so that many replacements at once leave capacity to its other clients. The HTTP
-API has one for each caller.
+The worker has one bucket for the API server, so that many concurrent replacements leave capacity for the server's other
+clients. The HTTP API has one bucket for each caller.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 
 class TokenBucket:
-    """A number of requests a second, and a burst after a pause; turns are given in the order of the requests."""
+    """Allows `qps` requests per second, and up to `burst` at once after a pause; first come, first served."""
 
     def __init__(self, qps: float, burst: float, clock: Callable[[], float] = time.monotonic) -> None:
         """`qps=0` means no limit."""
@@ -19,9 +19,9 @@ class TokenBucket:
         self._counted = clock()
 
     async def take(self, within: float) -> float | None:
-        """Wait for a turn, and return how long that took; return None at once if it would take more than `within`.
+        """Wait for a token and return the seconds waited; return None at once if the wait would exceed `within`.
 
-        A turn that comes too late is not taken: a change must not be sent after its attempt's time is over.
+        No token is consumed in that case: a change must not be sent after its attempt has timed out.
         """
         wait = self.reserve(within)
         if wait:
@@ -29,7 +29,7 @@ class TokenBucket:
         return wait
 
     def reserve(self, within: float) -> float | None:
-        """Take a turn, and return how long to wait for it; None, without a turn, if that is more than `within`."""
+        """Reserve a token and return the seconds to wait for it; None, reserving nothing, if that exceeds `within`."""
         wait = self.wait()
         if wait > within:
             return None
@@ -37,7 +37,7 @@ class TokenBucket:
         return wait
 
     def wait(self) -> float:
-        """Return how long the next turn would have to wait."""
+        """Return the seconds until the next token is available."""
         if not self._qps:
             return 0.0
         now = self._clock()

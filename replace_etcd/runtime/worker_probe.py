@@ -1,6 +1,7 @@
-"""`/healthz` and `/readyz` of the worker, for the platform that runs it.
+"""The worker's liveness and readiness endpoints, `/healthz` and `/readyz`.
 
-A worker whose credentials have expired still polls Temporal, and its steps fail and are retried: `/readyz` says why.
+A worker whose credentials have expired still polls Temporal, and its steps fail and are retried. `/readyz` reports the
+cause.
 """
 
 import asyncio
@@ -21,38 +22,38 @@ Question = Callable[[], Awaitable[object]]
 
 
 class WorkerProbe:
-    """Asks each part at most every ten seconds, however often it is asked itself."""
+    """Serves the probes. It checks each dependency at most every ten seconds, however often `/readyz` is requested."""
 
     def __init__(
         self, questions: Mapping[str, Question], clock: Callable[[], float] = time.monotonic
     ) -> None:
-        """A question ends without an exception if its part answers."""
-        self._questions, self._clock = questions, clock
+        """`questions` maps the name of each dependency to a check, which raises if the dependency is unavailable."""
+        self._checks, self._clock = questions, clock
         self._lock = asyncio.Lock()
-        self._answers: dict[str, str] = {}
-        self._until = 0.0
+        self._results: dict[str, str] = {}
+        self._cached_until = 0.0
 
     async def readiness(self) -> dict[str, str]:
-        """Return `ok` or the problem of each part."""
+        """Return `ok` or an error message for each dependency."""
         async with self._lock:
-            if not self._answers or self._clock() >= self._until:
-                said = await asyncio.gather(*map(_answer, self._questions.values()))
-                self._answers = dict(zip(self._questions, said, strict=True))
-                self._until = self._clock() + CACHE_SECONDS
-        return self._answers
+            if not self._results or self._clock() >= self._cached_until:
+                results = await asyncio.gather(*map(_run_check, self._checks.values()))
+                self._results = dict(zip(self._checks, results, strict=True))
+                self._cached_until = self._clock() + CACHE_SECONDS
+        return self._results
 
     async def _readyz(self, _: web.Request) -> web.Response:
-        answers = await self.readiness()
-        ready = set(answers.values()) <= {OK}
-        return web.json_response({"ready": ready, **answers}, status=200 if ready else 503)
+        results = await self.readiness()
+        ready = set(results.values()) <= {OK}
+        return web.json_response({"ready": ready, **results}, status=200 if ready else 503)
 
     async def _healthz(self, _: web.Request) -> web.Response:
-        """Checks nothing else: a restart would not repair it."""
+        """Report that the process is alive. Dependencies are not checked, because a restart would not repair them."""
         return web.json_response({"status": OK})
 
     @asynccontextmanager
     async def serving(self, address: str | None) -> AsyncIterator[None]:
-        """Serve at `HOST:PORT`; without an address, do nothing."""
+        """Serve the probes at `HOST:PORT` while the context is open; without an address, do nothing."""
         if address is None:
             yield
             return
@@ -75,10 +76,10 @@ async def _listen(runner: web.AppRunner, address: str) -> None:
         raise ReplacementError(f"REPLACE_ETCD_PROBE_ADDRESS={address} cannot be used: {error}") from error
 
 
-async def _answer(question: Question) -> str:
+async def _run_check(check: Question) -> str:
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
-            await question()
+            await check()
     except TimeoutError:
         return f"no answer within {ANSWER_SECONDS:.0f} s"
     except (ReplacementError, RPCError) as error:

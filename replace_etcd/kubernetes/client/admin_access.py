@@ -1,4 +1,4 @@
-"""Finds the admin cluster: by the kubeconfig and its context, or as the pod in which the worker runs."""
+"""Builds the connection to the admin cluster, from a kubeconfig or from the service account of the worker's pod."""
 
 from pathlib import Path
 from typing import Any
@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.client.sessions import SCHEMES
 
 
 def from_kubeconfig(paths: str, context: str | None) -> Connection:
-    """Return the connection of a context; its user stays the same, whatever context becomes the current one."""
+    """Return the connection for a context. It keeps that context's user even if the current context changes later."""
     found = read_kubeconfig(paths)
     chosen = found.context(context)
     cluster = found.cluster_of(chosen)
@@ -25,7 +25,7 @@ def from_kubeconfig(paths: str, context: str | None) -> Connection:
 
 
 def from_pod() -> Connection:
-    """Return the connection of the pod's service account."""
+    """Return the connection that uses the service account of the worker's pod."""
     configuration = Configuration()
     try:
         kubernetes_config.load_incluster_config(client_configuration=configuration)
@@ -45,14 +45,14 @@ def _configuration(cluster: Entry) -> Any:
     configuration.proxy = cluster.text("proxy-url") or None
     if configuration.proxy and urlsplit(configuration.proxy).scheme not in SCHEMES:
         raise ConfigException(
-            f"{cluster.file}: the proxy-url of cluster {cluster.name} is no HTTP or SOCKS5 proxy"
+            f"{cluster.file}: the proxy-url of cluster {cluster.name} is not an HTTP or SOCKS5 proxy"
             f" ({configuration.proxy}): it has to begin with http://, https:// or socks5://"
         )
     return configuration
 
 
 def _server(cluster: Entry) -> str:
-    """Return the server's URL; without a scheme it is HTTP, as for kubectl."""
+    """Return the server's URL; like kubectl, assume HTTP if it has no scheme."""
     server = cluster.text("server")
     if not server:
         raise ConfigException(f"{cluster.file}: cluster {cluster.name} has no server")

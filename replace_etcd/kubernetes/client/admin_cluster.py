@@ -1,4 +1,4 @@
-"""`AdminCluster` over HTTP: each method is one request, a watch, or a command in a pod."""
+"""The implementation of `AdminCluster` over HTTP: each method is one request, a watch, or a command in a pod."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -40,7 +40,7 @@ __all__ = ["ConfigException", "Configuration", "KubernetesCluster", "connect"]
 MANAGER = {"fieldManager": FIELD_MANAGER}
 PAGE_SIZE = 500
 LOG_BYTES = 8 * 2**20
-"""The server cuts off the end of a log that is longer, where the cause of a crash stands."""
+"""The API server truncates a longer log at its end, which is where the cause of a crash is logged."""
 ANONYMOUS = '"system:anonymous"'
 # The channels of an exec. Only a Status on the last one says that the command has ended
 # (https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go).
@@ -48,7 +48,7 @@ STDOUT, STDERR, STATUS = 1, 2, 3
 
 
 class KubernetesCluster:
-    """The admin cluster behind one API server."""
+    """The client for the admin cluster's API server; `AdminCluster` documents its methods."""
 
     def __init__(self, target: Configuration | Connection, limit: TokenBucket | None = None) -> None:
         """Without a `Connection`, the API server is contacted without credentials."""
@@ -276,7 +276,7 @@ class KubernetesCluster:
             answer = await self._server.request(
                 "POST", "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", body=review
             )
-        except Forbidden:  # only a right that everybody has by default
+        except Forbidden:  # every identity may create this review by default, but that can be revoked
             return []
         status = answer["status"]
         return [] if status.get("incomplete") else status.get("resourceRules") or []
@@ -285,13 +285,14 @@ class KubernetesCluster:
         return str((await self._server.request("GET", "/version"))["gitVersion"])
 
     async def version_for_identity(self) -> str:
-        """Return the version if the API server knows who asks, else raise `Unauthenticated`.
+        """Return the API server's version if it accepts the worker's credentials; otherwise raise `Unauthenticated`.
 
-        By default it tells its version to anybody, but a review of rights only to those who are authenticated.
+        By default anonymous clients may read the version, so an access review, which requires authentication, is sent
+        first.
         """
         try:
             await self.permitted("get", "", "pods", None)
-        except Forbidden as error:  # an administrator may have taken this right from known identities as well
+        except Forbidden as error:  # authenticated users may have been denied access reviews as well
             if ANONYMOUS in error.message:
                 raise Unauthenticated(401, "Unauthorized", self._connection.identity_problem) from error
         return await self.version()
@@ -310,9 +311,9 @@ def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:
 async def connect(
     kubeconfig: str | None, context: str | None, limit: TokenBucket | None = None
 ) -> KubernetesCluster:
-    """Connect with a kubeconfig and context, or without one with the pod's service account.
+    """Connect with a kubeconfig and context or, without a kubeconfig, with the pod's service account.
 
-    `ConfigException` says in one sentence what is wrong with them.
+    Raises `ConfigException` with a one-sentence explanation if the configuration or the credentials are unusable.
     """
     connection = from_kubeconfig(kubeconfig, context) if kubeconfig else from_pod()
     await connection.prepare()

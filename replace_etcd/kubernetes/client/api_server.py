@@ -1,6 +1,6 @@
-"""Requests to the API server: rate-limited, repeated while the server is busy, with its refusals as exceptions.
+"""Sends requests to the API server: rate-limited, retried while the server is busy, with errors as exceptions.
 
-`Connection` adds who the worker is. Bodies stay plain JSON.
+`Connection` adds the worker's credentials. Bodies stay plain JSON.
 """
 
 import asyncio
@@ -22,9 +22,9 @@ from replace_etcd.runtime.token_bucket import TokenBucket
 
 REQUEST_SECONDS = 15.0
 ANSWER_SECONDS = 2.0
-"""A refused request is repeated only with so much time left: a time-out would hide why it was refused."""
+"""A rejected request is retried only if this much time is left: a timeout would hide the reason for the rejection."""
 WATCH_SECONDS = 60
-RATE_LIMIT = "client-side rate limit (REPLACE_ETCD_API_QPS, REPLACE_ETCD_API_BURST) leaves no time for it"
+RATE_LIMIT = "client-side rate limit (REPLACE_ETCD_API_QPS, REPLACE_ETCD_API_BURST) would delay it too long"
 
 
 class ApiServer:
@@ -33,32 +33,32 @@ class ApiServer:
     def __init__(self, connection: Connection, limit: TokenBucket) -> None:
         self._connection = connection
         self._limit = limit
-        self._ahead: timedelta | None = None
-        """How far the server's clock is ahead of this one."""
+        self._clock_offset: timedelta | None = None
+        """How far the server's clock is ahead of the worker's."""
 
     def now(self) -> datetime | None:
-        """Return the server's time, by the `Date` of its last answer; None if that has none."""
-        return None if self._ahead is None else datetime.now(UTC) + self._ahead
+        """Return the server's time, estimated from the `Date` header of its last response; None without that header."""
+        return None if self._clock_offset is None else datetime.now(UTC) + self._clock_offset
 
     async def request(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
     ) -> Any:
-        """Return the answer as JSON."""
+        """Send a request and return the response body, parsed as JSON."""
         return json.loads(await self.request_bytes(method, path, query, body))
 
     async def request_bytes(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
     ) -> bytes:
-        """Return the answer; while the server says that it is busy, repeat the request within its time limit."""
+        """Send a request and return the response body; retry within the time limit while the server is busy."""
         clock = asyncio.get_running_loop().time
         end = clock() + REQUEST_SECONDS
         while True:
-            await self._wait_for_turn(f"{method} {path}", end - clock())
-            # The time that a renewal of the credentials takes counts, too.
-            async with _unreachable(f"{method} {path}"), asyncio.timeout_at(end):
+            await self._wait_for_rate_limit(f"{method} {path}", end - clock())
+            # The time limit includes a renewal of the credentials.
+            async with _as_unreachable(f"{method} {path}"), asyncio.timeout_at(end):
                 response = await self._send(method, path, query, body, aiohttp.ClientTimeout(total=None))
                 text = await response.read()
-            self._ahead = _ahead_by(response.headers.get("Date", ""))
+            self._clock_offset = _clock_offset_from(response.headers.get("Date", ""))
             pause = retry_after(response.status, response.headers, text)
             if pause is None or pause + ANSWER_SECONDS >= end - clock():
                 break
@@ -70,9 +70,10 @@ class ApiServer:
     async def watch(
         self, kind: Kind, name: str, namespace: str | None, since: str | None = None
     ) -> AsyncIterator[Object | None]:
-        """Yield the object now and after each change (None: it is gone), until the server closes the watch.
+        """Yield the object now and after each change (None once it is deleted), until the server closes the watch.
 
-        `since` a resourceVersion, only the changes; with an empty one, nothing for an object that does not exist
+        If `since` is a resourceVersion, only later changes are yielded. If it is the empty string, nothing is yielded
+        for an object that does not exist
         (https://kubernetes.io/docs/reference/using-api/api-concepts/#semantics-for-watch).
         """
         fields = f"metadata.name={name}"
@@ -87,8 +88,8 @@ class ApiServer:
             "timeoutSeconds": str(WATCH_SECONDS),
         }
         request = f"WATCH {kind.path(namespace, name)}"
-        await self._wait_for_turn(request, REQUEST_SECONDS)
-        async with _unreachable(request):
+        await self._wait_for_rate_limit(request, REQUEST_SECONDS)
+        async with _as_unreachable(request):
             limit = aiohttp.ClientTimeout(
                 total=None, sock_connect=REQUEST_SECONDS, sock_read=WATCH_SECONDS + REQUEST_SECONDS
             )
@@ -97,7 +98,7 @@ class ApiServer:
                     yield changed
 
     async def _events(self, response: aiohttp.ClientResponse) -> AsyncIterator[Object | None]:
-        """Yield each change; a version that is too old ends the watch, and the caller lists again."""
+        """Yield each change; an expired resourceVersion ends the watch, and the caller lists again."""
         if response.status == 410:
             return
         if response.status >= 400:
@@ -108,8 +109,8 @@ class ApiServer:
                 return
             yield None if event["type"] == "DELETED" else event["object"]
 
-    async def _wait_for_turn(self, request: str, within: float) -> None:
-        """Wait for the rate limit; the wait counts as part of the request's time, so that nothing is sent too late."""
+    async def _wait_for_rate_limit(self, request: str, within: float) -> None:
+        """Wait for the rate limiter. The wait counts against the request's time limit, so no request is sent late."""
         if await self._limit.take(within) is None:
             raise ClusterError(0, "RateLimit", f"{request} was not sent: the {RATE_LIMIT}")
 
@@ -131,7 +132,7 @@ class ApiServer:
         return await self._connection.request(method, target, headers, text, timeout)
 
 
-def _ahead_by(date: str) -> timedelta | None:
+def _clock_offset_from(date: str) -> timedelta | None:
     try:
         return parsedate_to_datetime(date) - datetime.now(UTC)
     except (TypeError, ValueError):
@@ -139,8 +140,8 @@ def _ahead_by(date: str) -> timedelta | None:
 
 
 @asynccontextmanager
-async def _unreachable(request: str) -> AsyncIterator[None]:
-    """Turn errors of the connection into `Unreachable`."""
+async def _as_unreachable(request: str) -> AsyncIterator[None]:
+    """Convert connection errors and timeouts to `Unreachable`."""
     try:
         yield
     except (aiohttp.ClientError, TimeoutError, OSError) as error:

@@ -1,7 +1,7 @@
-"""The connection to one API server, for requests and for commands in pods alike.
+"""The connection to one API server, shared by ordinary requests and by commands in pods.
 
-Both check the certificate for the same name, take the same proxy, and carry the worker's present credentials. A request
-that gets a 401 was not carried out: it is sent once more, if there are other credentials by then.
+Both verify the server's certificate against the same name, use the same proxy, and carry the worker's current
+credentials. A request that gets a 401 was not executed, so it is sent once more if new credentials are available.
 """
 
 import ssl
@@ -15,11 +15,11 @@ import aiohttp
 from kubernetes.aio.config import ConfigException
 
 from replace_etcd.errors import Unauthenticated
-from replace_etcd.kubernetes.client.connection_errors import in_words
+from replace_etcd.kubernetes.client.connection_errors import explain_connection_errors
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.proxies import proxy_for
 from replace_etcd.kubernetes.client.responses import cluster_error
-from replace_etcd.kubernetes.client.sessions import session_by
+from replace_etcd.kubernetes.client.sessions import create_session
 
 HEARTBEAT_SECONDS = 5.0
 EXEC_PROTOCOL = "v4.channel.k8s.io"
@@ -28,7 +28,7 @@ WATCH_BUFFER = 2**21  # an event of a watch is one line, and longer than aiohttp
 
 
 class Connection:
-    """Sends what `ApiServer` and `WebSockets` want to send."""
+    """Sends the requests of `ApiServer` and `WebSockets`, with TLS, proxy and credentials."""
 
     def __init__(self, configuration: Any, credentials: Credentials) -> None:
         """`configuration` is the official client's `Configuration`, which has no types."""
@@ -47,44 +47,44 @@ class Connection:
             await session.close()
 
     async def prepare(self) -> Credential:
-        """Return the present credentials; `ConfigException` says what is wrong with them, or with the authority."""
+        """Return the current credential; raise `ConfigException` if it or the certificate authority is unusable."""
         credential = await self._credentials.current()
         self._tls_for(credential)
         return credential
 
     @property
     def identity_problem(self) -> str:
-        """Why the API server may have answered 401, with the way out."""
+        """The likely reason for a 401 from the API server, and the remedy."""
         return self._credentials.problem
 
     async def request(
         self, method: str, path: str, headers: dict[str, str], body: str | None, limit: aiohttp.ClientTimeout
     ) -> aiohttp.ClientResponse:
-        """Send a request, and return the answer, whose body is still to be read."""
+        """Send a request and return the response, whose body has not been read yet."""
         session = self._session("requests")
 
         async def send(credential: Credential) -> aiohttp.ClientResponse:
             identified = [*headers.items(), *credential.headers]
             options: Any = self._to_server | {"ssl": self._tls_for(credential), "timeout": limit}
-            with in_words():
+            with explain_connection_errors():
                 return await session.request(
                     method, f"{self._server}{path}", data=body, headers=identified, **options
                 )
 
-        credential = await self._present()
+        credential = await self._current_credential()
         response = await send(credential)
-        if response.status == 401 and (other := await self._other(credential)):
+        if response.status == 401 and (other := await self._renewed_credential(credential)):
             response.release()
             response = await send(other)
         return response
 
     async def websocket(self, path: str) -> aiohttp.ClientWebSocketResponse:
-        """Open a WebSocket for a command; `ExecRefused` has the status and the text of a refusal."""
+        """Open a WebSocket for a command; raise `ExecRefused` if the server rejects the handshake."""
         session = self._session("commands", middlewares=(send_once,))
 
-        async def open_it(credential: Credential) -> aiohttp.ClientWebSocketResponse:
+        async def open_socket(credential: Credential) -> aiohttp.ClientWebSocketResponse:
             options: Any = self._to_server | {"ssl": self._tls_for(credential)}
-            with in_words():
+            with explain_connection_errors():
                 opened: aiohttp.ClientWebSocketResponse = await session.ws_connect(
                     f"{self._server}{path}",
                     protocols=(EXEC_PROTOCOL,),
@@ -94,32 +94,32 @@ class Connection:
                 )
             return opened
 
-        credential = await self._present()
+        credential = await self._current_credential()
         try:
-            return await open_it(credential)
+            return await open_socket(credential)
         except ExecRefused as error:
-            other = await self._other(credential) if error.status == 401 else None
+            other = await self._renewed_credential(credential) if error.status == 401 else None
             if other is None:
                 raise
-        return await open_it(other)
+        return await open_socket(other)
 
-    async def _present(self) -> Credential:
+    async def _current_credential(self) -> Credential:
         with _as_unauthenticated():
             return await self.prepare()
 
-    async def _other(self, refused: Credential) -> Credential | None:
+    async def _renewed_credential(self, refused: Credential) -> Credential | None:
         with _as_unauthenticated():
             return await self._credentials.after_refusal(refused)
 
     def _session(self, purpose: str, **options: Any) -> aiohttp.ClientSession:
-        """Return the session for a purpose, made by the first request, since aiohttp needs a running loop."""
+        """Return the session for a purpose. It is created on first use, because aiohttp needs a running loop."""
         if purpose not in self._sessions:
             common = {"read_bufsize": WATCH_BUFFER, "headers": {"User-Agent": "replace-etcd"}}
-            self._sessions[purpose] = session_by(self._proxy, **common, **options)
+            self._sessions[purpose] = create_session(self._proxy, **common, **options)
         return self._sessions[purpose]
 
     def _tls_for(self, credential: Credential) -> ssl.SSLContext | bool:
-        """Return a context of its own for each client certificate: aiohttp keeps their connections apart."""
+        """Return a new TLS context for each client certificate, so that aiohttp does not reuse old connections."""
         if not self._server.startswith("https:"):
             return True
         if self._tls is None or self._tls[0] != credential.certificate:
@@ -128,20 +128,20 @@ class Connection:
 
 
 class ExecRefused(aiohttp.ClientError):
-    """The API server, or something before it, answered the handshake with an error; its text says why."""
+    """The API server, or a proxy in front of it, rejected the WebSocket handshake; the message quotes the reason."""
 
     def __init__(self, status: int, body: bytes) -> None:
-        said = " ".join(cluster_error(status, body).message.split())
-        super().__init__(f"exec was refused with {status}{': ' if said else ''}{said}")
+        message = " ".join(cluster_error(status, body).message.split())
+        super().__init__(f"exec was refused with {status}{': ' if message else ''}{message}")
         self.status = status
 
 
 async def send_once(
     request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
-    """Middleware that keeps aiohttp from sending an exec twice, and from dropping the text of a refusal.
+    """Middleware that keeps aiohttp from sending an exec twice, and from discarding the body of an error response.
 
-    aiohttp repeats a GET whose connection breaks before the answer, and an exec is one: the command would run twice.
+    aiohttp retries a GET whose connection breaks before the response. An exec is a GET, so the command would run twice.
     """
     try:
         response = await send(request)
@@ -156,7 +156,7 @@ async def send_once(
 
 @contextmanager
 def _as_unauthenticated() -> Iterator[None]:
-    """While the worker runs, credentials that cannot be renewed are a 401 that a retry may end."""
+    """Convert a failed renewal of the credentials to `Unauthenticated`, so that the step is retried."""
     try:
         yield
     except ConfigException as error:
@@ -164,13 +164,13 @@ def _as_unauthenticated() -> Iterator[None]:
 
 
 def _tls_context(configuration: Any, certificate: str) -> ssl.SSLContext:
-    """Return what checks the server's certificate as kubectl does, and shows the worker's own."""
+    """Return a TLS context that verifies the server like kubectl, and presents the worker's client certificate."""
     try:
         if configuration.verify_ssl:
             context = ssl.create_default_context(
                 cafile=configuration.ssl_ca_cert, cadata=configuration.ca_cert_data
             )
-            # Go accepts authorities without a key identifier, and intermediate ones, also where Python would not.
+            # Unlike Python, Go trusts authorities without a key identifier, and intermediate authorities.
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         else:
@@ -181,12 +181,12 @@ def _tls_context(configuration: Any, certificate: str) -> ssl.SSLContext:
             f"the certificate authority of {configuration.host} is not a PEM certificate ({error})"
         ) from error
     if certificate:
-        _load(context, certificate)
+        _load_client_certificate(context, certificate)
     return context
 
 
-def _load(context: ssl.SSLContext, certificate: str) -> None:
-    """Python reads a certificate and its key from a file only."""
+def _load_client_certificate(context: ssl.SSLContext, certificate: str) -> None:
+    """Load a client certificate and its key through a temporary file, because `ssl` reads them only from files."""
     with tempfile.NamedTemporaryFile("w") as file:
         file.write(certificate)
         file.flush()

@@ -1,4 +1,4 @@
-"""The worker's credentials towards the API server, renewed while it runs.
+"""The worker's credentials for the API server, renewed while the worker runs.
 
 A replacement may wait for days, and tokens are often valid for an hour or less.
 """
@@ -17,8 +17,8 @@ from kubernetes.aio.config import ConfigException
 
 from replace_etcd.runtime.certificates import parse_certificates, time_left
 
-RENEW_AFTER = 0.8  # of the time that a credential is still valid
-READ_AGAIN_SECONDS = 60.0  # files have no expiry that we know of; client-go reads a token file as often
+RENEW_AFTER = 0.8  # fraction of the credential's remaining lifetime
+READ_AGAIN_SECONDS = 60.0  # for credentials without a known expiry; client-go rereads a token file as often
 PAUSE_SECONDS = 5.0  # between two attempts, so that a plugin is not started for each request
 REFUSED = "the API server does not accept this worker's identity"
 
@@ -28,22 +28,22 @@ Headers = tuple[tuple[str, str], ...]
 
 @dataclass(frozen=True)
 class Credential:
-    """What identifies the worker in a request: headers, or a client certificate with its key (PEM)."""
+    """The authentication data of a request: headers, or a client certificate with its key (PEM)."""
 
     headers: Headers = ()
     certificate: str = ""
     expires: datetime | None = None
     source: str = "in the kubeconfig"
-    """Where to renew it, for the message after a 401."""
+    """Where to renew the credential, for the message after a 401."""
 
     @property
     def has_expired(self) -> bool:
-        """Whether it is certainly of no use any more."""
+        """Whether the credential has a known expiry time that has passed."""
         return self.expires is not None and self.expires <= datetime.now(UTC)
 
     @property
     def problem(self) -> str:
-        """Why the API server may have answered 401, with the way out."""
+        """The likely reason why the API server rejected this credential with a 401, and the remedy."""
         token = next((value for name, value in self.headers if name == "Authorization"), "")
         if token:
             end = self.expires or expiry_of(token)
@@ -65,12 +65,12 @@ Source = Callable[[], Awaitable[Credential]]
 
 
 async def anonymous() -> Credential:
-    """For an API server, or a proxy before it, that needs no credentials."""
+    """Return an empty credential, for an API server or a proxy that needs no authentication."""
     return Credential()
 
 
 class Credentials:
-    """Keeps a credential, and gets another one from its source before it expires or after a 401."""
+    """Caches a credential, and gets a new one from its source before it expires or after a 401."""
 
     def __init__(self, source: Source = anonymous, clock: Callable[[], float] = time.monotonic) -> None:
         self._source, self._clock = source, clock
@@ -82,7 +82,7 @@ class Credentials:
     async def current(self) -> Credential:
         """Return a credential, and renew it in the background while it is still valid.
 
-        `ConfigException` says why there is none.
+        Raises `ConfigException` if no valid credential is available.
         """
         renewal = self._renewing() if self._clock() >= self._renew_at else None
         if renewal and (self._current is None or self._current.has_expired):
@@ -93,11 +93,11 @@ class Credentials:
 
     @property
     def problem(self) -> str:
-        """Why the API server may have refused them, with the way out."""
+        """The likely reason why the API server rejected the credentials, and the remedy."""
         return self._problem or (self._current or Credential()).problem
 
     async def after_refusal(self, refused: Credential) -> Credential | None:
-        """Return another credential than the one that got a 401; None where the source has no other."""
+        """Return a new credential after a 401; None if the source still provides the rejected credential."""
         if self._current == refused and self._clock() >= self._ask_again_at:
             await asyncio.shield(self._renewing())
             if self._current == refused:  # do not start a plugin for each request that is refused
@@ -107,13 +107,13 @@ class Credentials:
         return self._current if self._current != refused else None
 
     async def close(self) -> None:
-        """End a renewal that is still running."""
+        """Cancel a renewal that is still running."""
         if self._renewal:
             self._renewal.cancel()
             await asyncio.wait({self._renewal})
 
     def _renewing(self) -> asyncio.Task[None]:
-        """Requests share one renewal, which goes on when the time of the request that began it is over."""
+        """Return the renewal task. All requests share it, and it outlives a request that times out."""
         if self._renewal is None or self._renewal.done():
             self._renewal = asyncio.create_task(self._renew())
         return self._renewal
@@ -137,12 +137,12 @@ def _seconds_until_renewal(credential: Credential) -> float:
 
 
 def bearer(token: str) -> Headers:
-    """Return the header of a token."""
+    """Return the Authorization header for a bearer token."""
     return (("Authorization", f"Bearer {token}"),)
 
 
 def basic(name: str, password: str) -> Headers:
-    """Return the header of a name and password."""
+    """Return the Authorization header for basic authentication."""
     encoded = base64.b64encode(f"{name}:{password}".encode()).decode()
     return (("Authorization", f"Basic {encoded}"),)
 

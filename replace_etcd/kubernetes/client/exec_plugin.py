@@ -1,4 +1,4 @@
-"""Runs a credential plugin, which a user of a kubeconfig names under `exec`.
+"""Runs a credential plugin, which a kubeconfig names in the `exec` section of a user.
 
 The official client ignores most of the format, and logs errors instead of raising them:
 https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins
@@ -23,7 +23,7 @@ CLUSTER_CONFIG = "client.authentication.k8s.io/exec"
 
 
 async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
-    """Run the plugin of a user, and return what it prints."""
+    """Run the credential plugin of a kubeconfig user, and return the credential that it prints."""
     plugin = user.values["exec"]
     command = str(plugin.get("command") or "")
     if os.sep in command:  # otherwise it is looked for on PATH
@@ -32,8 +32,8 @@ async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
     if plugin.get("interactiveMode") == "Always":
         raise ConfigException(f"{name} needs a terminal, and a worker has none: use a user with a token")
     variables = {str(one["name"]): str(one.get("value") or "") for one in plugin.get("env") or []}
-    asked = json.dumps(_request(plugin, cluster))
-    environment = {**os.environ, **variables, "KUBERNETES_EXEC_INFO": asked}
+    exec_info = json.dumps(_exec_info(plugin, cluster))
+    environment = {**os.environ, **variables, "KUBERNETES_EXEC_INFO": exec_info}
     try:
         output = await run_plugin([command, *map(str, plugin.get("args") or [])], environment)
     except FileNotFoundError as error:
@@ -43,15 +43,15 @@ async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
         ) from error
     except (OSError, PluginFailed) as error:
         raise ConfigException(f"{name} failed: {error}") from error
-    return _read(output, name, str(plugin.get("apiVersion")))
+    return _parse_credential(output, name, str(plugin.get("apiVersion")))
 
 
 class PluginFailed(Exception):
-    """Its own words, or that it took too long."""
+    """A credential plugin failed or timed out; the message quotes its error output."""
 
 
 async def run_plugin(command: list[str], environment: Mapping[str, str] | None = None) -> bytes:
-    """Return what a command prints; `PluginFailed` has its last words."""
+    """Run a command and return its stdout; raise `PluginFailed` with the end of its stderr if it fails."""
     process = await asyncio.create_subprocess_exec(
         *command, env=environment, stdin=DEVNULL, stdout=PIPE, stderr=PIPE
     )
@@ -64,13 +64,13 @@ async def run_plugin(command: list[str], environment: Mapping[str, str] | None =
         if process.returncode is None:
             process.kill()
     if process.returncode:
-        said = errors.decode(errors="replace").strip()[-500:]
-        raise PluginFailed(f"exit code {process.returncode}: {said}")
+        error_output = errors.decode(errors="replace").strip()[-500:]
+        raise PluginFailed(f"exit code {process.returncode}: {error_output}")
     return output
 
 
-def _request(plugin: Mapping[str, Any], cluster: Entry) -> dict[str, Any]:
-    """What the plugin is told: that nobody can type, and the cluster if it wants to know."""
+def _exec_info(plugin: Mapping[str, Any], cluster: Entry) -> dict[str, Any]:
+    """Return the plugin's input: the session is not interactive, and the cluster's details if it asks for them."""
     spec: dict[str, Any] = {"interactive": False}
     if plugin.get("provideClusterInfo"):
         keys = ("server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url")
@@ -83,7 +83,7 @@ def _request(plugin: Mapping[str, Any], cluster: Entry) -> dict[str, Any]:
     return {"apiVersion": plugin.get("apiVersion"), "kind": "ExecCredential", "spec": spec}
 
 
-def _read(output: bytes, name: str, version: str) -> Credential:
+def _parse_credential(output: bytes, name: str, version: str) -> Credential:
     try:
         answer = json.loads(output)
         status = answer["status"]
@@ -97,7 +97,7 @@ def _read(output: bytes, name: str, version: str) -> Credential:
         raise ConfigException(f"{name} did not print an ExecCredential with a status") from error
     if answer.get("apiVersion") != version:
         raise ConfigException(
-            f"{name} answers in {answer.get('apiVersion')}: write this as its apiVersion, instead of {version}"
+            f"{name} answers in {answer.get('apiVersion')}: set this apiVersion in the kubeconfig, instead of {version}"
         )
     if not token and not certificate:
         raise ConfigException(f"{name} printed neither a token nor a client certificate")

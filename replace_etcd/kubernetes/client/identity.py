@@ -1,4 +1,4 @@
-"""Who the worker is towards the API server: the user of a kubeconfig, or the service account of its pod.
+"""The sources of the worker's credentials: a kubeconfig user, or the service account of the worker's pod.
 
 Each renewal reads the kubeconfig again, since tools that log in write new credentials into it.
 """
@@ -20,7 +20,7 @@ from replace_etcd.kubernetes.client.oidc import OidcTokens
 
 
 def user_of(paths: str, name: str, cluster: Entry) -> Source:
-    """Return the source of a user's credentials; a context need not name a user, nor one that exists."""
+    """Return the source of a kubeconfig user's credentials; it is anonymous if the user is not defined."""
     oidc = OidcTokens()
     known = False
 
@@ -29,9 +29,8 @@ def user_of(paths: str, name: str, cluster: Entry) -> Source:
         user = read_kubeconfig(paths).users.get(name)
         credential = await _identify(user, cluster, oidc) if user else Credential()
         found = bool(credential.headers or credential.certificate)
-        if (
-            known and not found
-        ):  # somebody may be writing the file, and an anonymous request could get a final 403
+        # The file may be half written, and an anonymous request could get a 403, which is not retried.
+        if known and not found:
             raise ConfigException(f"user {name} has no credentials in {paths} any more")
         known = found
         return credential
@@ -40,7 +39,7 @@ def user_of(paths: str, name: str, cluster: Entry) -> Source:
 
 
 def service_account(token: Path) -> Source:
-    """Return the source of the token that the kubelet writes into the pod, and renews there."""
+    """Return the source for the service account token, which the kubelet writes into the pod and rotates."""
 
     async def source() -> Credential:
         return Credential(bearer(_token_in(token)), source="by a restart of the pod, if the account exists")
@@ -49,22 +48,22 @@ def service_account(token: Path) -> Source:
 
 
 async def _identify(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
-    """Return all that identifies a user: a client certificate counts beside a token."""
+    """Return a user's complete credential: token, impersonation headers and client certificate together."""
     try:
         credential = await _credential(user, cluster, oidc)
         headers = credential.headers + _impersonation(user.values)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        said = f"{type(error).__name__}: {error}"
+        cause = f"{type(error).__name__}: {error}"
         raise ConfigException(
-            f"user {user.name} in {user.file} is not written as kubectl expects it ({said})"
+            f"user {user.name} in {user.file} is not written as kubectl expects it ({cause})"
         ) from error
     return replace(credential, headers=headers, certificate=_certificate(user) or credential.certificate)
 
 
 async def _credential(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
-    """What stands in the file comes first, as for kubectl."""
+    """Return the user's token or password. As in kubectl, static values take precedence over providers and plugins."""
     provider = (user.values.get("auth-provider") or {}).get("name")
-    if headers := _written(user):
+    if headers := _static_headers(user):
         return Credential(headers, source=f"in {user.path('tokenFile') or user.file}")
     if provider == "oidc":
         return await oidc.credential(user)
@@ -72,14 +71,14 @@ async def _credential(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credenti
         return await _from_gcloud(user)
     if provider:
         raise ConfigException(
-            f"{user.file}: auth-provider {provider} is not supported, nor by kubectl since 1.26: use its exec plugin"
+            f"{user.file}: auth-provider {provider} is not supported (kubectl dropped it in 1.26): use its exec plugin"
         )
     if user.values.get("exec"):
         return await credential_from_plugin(user, cluster)
     return Credential(source=f"in {user.file}")
 
 
-def _written(user: Entry) -> Headers:
+def _static_headers(user: Entry) -> Headers:
     file, token = user.path("tokenFile"), user.text("token").strip()
     if file and (file.exists() or not token):
         return bearer(_token_in(file))
@@ -106,7 +105,7 @@ def _certificate(user: Entry) -> str:
 
 
 def _impersonation(user: Mapping[str, Any]) -> Headers:
-    """Headers for a user that acts as another one (`kubectl --as`)."""
+    """Return the headers with which a user impersonates another user (`kubectl --as`)."""
     single = {"Impersonate-User": user.get("as"), "Impersonate-Uid": user.get("as-uid")}
     groups = [("Impersonate-Group", str(group)) for group in user.get("as-groups") or []]
     extra = [
@@ -118,7 +117,7 @@ def _impersonation(user: Mapping[str, Any]) -> Headers:
 
 
 async def _from_gcloud(user: Entry) -> Credential:
-    """The way before gke-gcloud-auth-plugin: a token in the file, and a command that prints the next one."""
+    """Support the legacy `auth-provider: gcp`: a token in the kubeconfig, and a command that prints a new token."""
     config = user.values["auth-provider"].get("config") or {}
     token, expiry = config.get("access-token"), str(config.get("expiry") or "")
     end = datetime.fromisoformat(expiry).astimezone(UTC) if expiry else None

@@ -1,7 +1,7 @@
 """Reads kubeconfig files as kubectl does: merged, with paths relative to the file that names them.
 
 The loader of the official client keeps the last current context instead of the first, fails for a context without a
-user, and logs what a credential plugin says instead of raising it. kubectl's rules:
+user, and logs the errors of a credential plugin instead of raising them. kubectl's rules:
 https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/
 """
 
@@ -22,18 +22,18 @@ SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
 
 @dataclass(frozen=True)
 class Entry:
-    """A cluster, user or context, and the file that it stands in."""
+    """A cluster, user or context of a kubeconfig, and the file that defines it."""
 
     name: str
     values: Mapping[str, Any]
     file: Path
 
     def text(self, key: str) -> str:
-        """Return a value as text; empty where it is not given."""
+        """Return a value as a string; empty if it is not set."""
         return str(self.values.get(key) or "")
 
     def path(self, key: str) -> Path | None:
-        """Return a path, which is relative to the file and not to the working directory."""
+        """Return a value as a path, resolved relative to the kubeconfig file and not to the working directory."""
         named = self.text(key)
         return self.file.parent / named if named else None
 
@@ -52,7 +52,7 @@ class Entry:
 
 @dataclass
 class Kubeconfig:
-    """Several files as one: the first that has a cluster, a user, a context or the current context decides."""
+    """Merged kubeconfig files. The first file that defines a cluster, user, context or the current context wins."""
 
     files: list[Path] = field(default_factory=list)
     current: str = ""
@@ -61,7 +61,7 @@ class Kubeconfig:
     contexts: dict[str, Entry] = field(default_factory=dict)
 
     def add(self, file: Path) -> None:
-        """Add what the files before it do not have."""
+        """Merge a file; entries that earlier files define are kept."""
         content = _parse(file, _read(file))
         self.files.append(file)
         self.current = self.current or str(content.get("current-context") or "")
@@ -72,7 +72,7 @@ class Kubeconfig:
                 entries.setdefault(entry.name, entry)
 
     def context(self, wanted: str | None) -> Entry:
-        """Return the wanted context, or the current one."""
+        """Return the named context, or the current context if no name is given."""
         name = wanted or self.current
         files, known = ", ".join(map(str, self.files)), ", ".join(self.contexts) or "none"
         if not name:
@@ -96,7 +96,7 @@ class Kubeconfig:
 
 
 def read_kubeconfig(paths: str) -> Kubeconfig:
-    """Read the files of a `KUBECONFIG`; one that does not exist is left out, as long as there is another."""
+    """Read the files that `KUBECONFIG` lists; missing files are skipped as long as at least one exists."""
     merged = Kubeconfig()
     for name in dict.fromkeys(filter(None, paths.split(os.pathsep))):
         file = Path(name).expanduser().absolute()
@@ -114,7 +114,7 @@ def _read(file: Path) -> str:
         raise ConfigException(f"the kubeconfig {file} cannot be read: {error}") from error
 
 
-@lru_cache(maxsize=16)  # the worker reads it again and again, for credentials that were renewed in it
+@lru_cache(maxsize=16)  # the worker rereads the kubeconfig at each renewal of its credentials
 def _parse(file: Path, text: str) -> Mapping[str, Any]:
     try:
         content = yaml.safe_load(text) or {}
@@ -131,7 +131,7 @@ def _parse(file: Path, text: str) -> Mapping[str, Any]:
 
 
 def _is_list(entries: Any, key: str) -> bool:
-    """Whether each entry has a name, and under the key nothing or a mapping."""
+    """Whether `entries` is a list in which each entry has a name, and a mapping or nothing under `key`."""
     return isinstance(entries or [], list) and all(
         isinstance(one, dict) and "name" in one and isinstance(one.get(key) or {}, dict)
         for one in entries or []

@@ -1,6 +1,6 @@
 """Renews the tokens of a kubeconfig's `auth-provider: oidc`, as kubectl does, and writes them back to its file.
 
-The issuer may accept each refresh token only once, so the next start needs the new one.
+The issuer may accept each refresh token only once, so the next start of the worker needs the new refresh token.
 """
 
 import re
@@ -16,31 +16,34 @@ from kubernetes.aio.config import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer, expiry_of
 from replace_etcd.kubernetes.client.kubeconfig import Entry
 from replace_etcd.kubernetes.client.proxies import proxy_for
-from replace_etcd.kubernetes.client.sessions import session_by
+from replace_etcd.kubernetes.client.sessions import create_session
 
 ISSUER_SECONDS = 30.0
 Tokens = dict[str, Any]
 
 
 class OidcTokens:
-    """The newest tokens of one user."""
+    """The latest OIDC tokens of one kubeconfig user."""
 
     def __init__(self) -> None:
         self._read: Tokens = {}
         self._newest: Tokens = {}
-        self._given = ""
+        self._last_returned = ""
 
     async def credential(self, user: Entry) -> Credential:
-        """Return the id-token; a new one if it has expired, or was given before and so expires soon or was refused."""
+        """Return the id-token, refreshed if it has expired or was returned before.
+
+        A second call for the same token means that the token expires soon or was rejected.
+        """
         read: Tokens = dict(user.values["auth-provider"].get("config") or {})
-        if read != self._read:  # at the first time, and after somebody has logged in again
+        if read != self._read:  # on the first call, and after a new login has changed the kubeconfig
             self._read, self._newest = read, read
         token = str(self._newest.get("id-token") or "")
         end = expiry_of(token)
-        if token in ("", self._given) or (end and end <= datetime.now(UTC)):
+        if token in ("", self._last_returned) or (end and end <= datetime.now(UTC)):
             await self._refresh(user)
             token = str(self._newest["id-token"])
-        self._given = token
+        self._last_returned = token
         return Credential(bearer(token), expires=expiry_of(token), source=f"in {user.file}, by a new login")
 
     async def _refresh(self, user: Entry) -> None:
@@ -49,12 +52,12 @@ class OidcTokens:
         if not old.get("refresh-token"):
             raise ConfigException(f"{name} expires, and there is no refresh-token: log in again")
         try:
-            answer = await _ask_issuer(old, _authority(user, old))
+            answer = await _request_tokens(old, _authority(user, old))
             new = {"id-token": answer["id_token"]}
         except (aiohttp.ClientError, TimeoutError, OSError, KeyError, TypeError, ValueError) as error:
-            said = f"{type(error).__name__}: {error}"
+            cause = f"{type(error).__name__}: {error}"
             raise ConfigException(
-                f"{name} cannot be renewed by {old.get('idp-issuer-url')}: log in again, if it stays so ({said})"
+                f"{name} cannot be renewed by {old.get('idp-issuer-url')}: log in again if the error persists ({cause})"
             ) from error
         new["refresh-token"] = answer.get("refresh_token") or old["refresh-token"]
         self._newest = old | new
@@ -62,24 +65,24 @@ class OidcTokens:
 
 
 def _authority(user: Entry, config: Tokens) -> ssl.SSLContext | bool:
-    """The authorities that the issuer's certificate is checked with; the system's, unless others are named."""
+    """Return the TLS context that verifies the issuer; True (the system's authorities) if the config names none."""
     pem = Entry(user.name, config, user.file).pem("idp-certificate-authority")
     return ssl.create_default_context(cadata=pem) if pem else True
 
 
-async def _ask_issuer(config: Tokens, authority: ssl.SSLContext | bool) -> Mapping[str, Any]:
+async def _request_tokens(config: Tokens, authority: ssl.SSLContext | bool) -> Mapping[str, Any]:
     issuer = str(config["idp-issuer-url"]).rstrip("/")
     client, secret = str(config["client-id"]), str(config.get("client-secret") or "")
     grant = {"grant_type": "refresh_token", "refresh_token": str(config["refresh-token"])}
     in_body = {**grant, "client_id": client} | ({"client_secret": secret} if secret else {})
     limit = aiohttp.ClientTimeout(total=ISSUER_SECONDS)
     common: Any = {"ssl": authority}
-    async with session_by(proxy_for(issuer), timeout=limit) as session:
+    async with create_session(proxy_for(issuer), timeout=limit) as session:
         found = await session.get(
             f"{issuer}/.well-known/openid-configuration", raise_for_status=True, **common
         )
         endpoint = (await found.json(content_type=None))["token_endpoint"]
-        if secret:  # issuers want the secret in the header or in the body, and few say which
+        if secret:  # issuers expect the secret either in the header or in the body, and few announce which
             identity = dict(basic(client, secret))
             answer = await session.post(endpoint, data=grant, headers=identity, **common)
         if not secret or answer.status >= 400:
@@ -99,7 +102,7 @@ def _write_back(user: Entry, old: Tokens, new: Tokens) -> None:
             if found := re.search(rf"""{key}["']?\s*:\s*["']?{re.escape(before)}""", text):
                 text = text[: found.end() - len(before)] + str(value) + text[found.end() :]
         user.file.write_text(text)
-        problem = "" if new["refresh-token"] in text else "the old one was not found in the file"
+        problem = "" if new["refresh-token"] in text else "the old refresh-token was not found in the file"
     except OSError as error:
         problem = str(error)
     if problem and new["refresh-token"] != old["refresh-token"]:

@@ -1,6 +1,6 @@
-"""What the API server's answers mean: refusals as errors, a busy server, an eviction that a budget refuses.
+"""Interprets the API server's responses: errors, a busy server, and evictions that a PodDisruptionBudget refuses.
 
-A status alone does not tell: a 429 is a budget that refuses an eviction, or a server that is too busy.
+The status code alone is ambiguous: 429 means either that a PDB refuses an eviction or that the server is too busy.
 """
 
 import json
@@ -25,7 +25,7 @@ LEAST_PAUSE_SECONDS = 1.0  # also if a busy server answers `Retry-After: 0`
 
 
 def cluster_error(status: int, text: bytes, identity: str = "") -> ClusterError:
-    """Return the refusal as an error; `identity` says why the server does not accept the worker, after a 401."""
+    """Convert an error response to an exception; for a 401, `identity` explains why the credentials were rejected."""
     try:
         answer = json.loads(text)
     except ValueError:
@@ -46,9 +46,10 @@ def cluster_error(status: int, text: bytes, identity: str = "") -> ClusterError:
 
 
 def retry_after(status: int, headers: Mapping[str, str], text: bytes) -> float | None:
-    """Return after how many seconds a busy server (priority and fairness) wants the request again; None if it is not.
+    """Return the seconds to wait before a retry if the server is busy (API Priority and Fairness); otherwise None.
 
-    A budget that refuses an eviction also answers 429, sometimes with `Retry-After`: that is the answer.
+    A PodDisruptionBudget that refuses an eviction also causes a 429, sometimes with `Retry-After`. That response is a
+    result, and is not retried here.
     """
     seconds = headers.get("Retry-After", "")
     if status != 429 or not seconds.isdecimal() or BUDGET.encode() in text:
@@ -57,28 +58,28 @@ def retry_after(status: int, headers: Mapping[str, str], text: bytes) -> float |
 
 
 def refused_by_budget(error: ClusterError) -> bool:
-    """Whether a budget refused the eviction, and not a server that is too busy."""
+    """Whether the eviction was refused by a PodDisruptionBudget, as opposed to by a busy server."""
     by_its_budget = error.status == 429 and any(cause.get("reason") == BUDGET for cause in error.causes)
     return by_its_budget or MORE_THAN_ONE_PDB in error.message
 
 
 def is_undecided(error: ClusterError) -> bool:
-    """Whether the eviction has to be requested again, because the pod or its budget changed during the request.
+    """Whether the eviction has to be requested again, because the pod or its PDB changed during the request.
 
-    A pod that keeps crashing changes all the time, and gets this answer although its budget allows the eviction
-    (https://github.com/kubernetes/kubernetes/blob/v1.34.0/pkg/registry/core/pod/storage/eviction.go).
+    A crash-looping pod changes all the time, and gets this response although its PodDisruptionBudget allows the
+    eviction (https://github.com/kubernetes/kubernetes/blob/v1.34.0/pkg/registry/core/pod/storage/eviction.go).
     """
     return any(UNDECIDED in cause.get("message", "") for cause in error.causes)
 
 
 def refusal_text(error: ClusterError) -> str:
-    """Return the message of a refusal with its causes."""
+    """Return the message of an error response, followed by its causes."""
     causes = "; ".join(cause.get("message", "") for cause in error.causes)
     return " ".join(part for part in (error.message, causes) if part)
 
 
 def command_result(command: str, stderr: bytearray, status: bytearray) -> CommandResult:
-    """Read the Status that ends a command; without one, the command may still be running."""
+    """Parse the Status that ends an exec. Without a Status, the command may still be running."""
     if not status:
         raise ConnectionLost(f"{command}: the connection closed before the command's exit status arrived")
     ended, errors = json.loads(status), stderr.decode(errors="replace")

@@ -1,7 +1,7 @@
-"""HTTP sessions that reach their server directly, by an HTTP proxy, or by a SOCKS5 proxy (`ssh -D`).
+"""HTTP sessions that connect directly, through an HTTP proxy, or through a SOCKS5 proxy (`ssh -D`).
 
-aiohttp knows no SOCKS. Here it gets a connection that the proxy has made, and does TLS over it as over any other, so
-that `tls-server-name` and client certificates hold there, too.
+aiohttp does not support SOCKS. It is given a socket that the proxy has connected, and runs TLS over that socket as
+usual, so `tls-server-name` and client certificates work through the proxy too.
 """
 
 import socket
@@ -13,13 +13,13 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from python_socks import ProxyError, ProxyType
 from python_socks.async_.asyncio import Proxy
 
-SOCKS = ("socks5", "socks5h")  # kubectl leaves the server's name to the proxy with both
+SOCKS = ("socks5", "socks5h")  # with either scheme, kubectl lets the proxy resolve the server's name
 SCHEMES = ("http", "https", *SOCKS)
 SOCKS_PORT = 1080
 
 
-def session_by(proxy: str | None, **options: Any) -> aiohttp.ClientSession:
-    """Return a session whose requests and WebSockets take this proxy."""
+def create_session(proxy: str | None, **options: Any) -> aiohttp.ClientSession:
+    """Return a session whose requests and WebSockets use this proxy, if one is given."""
     # Each watch keeps a connection: a pool with a limit would block requests while a hundred steps wait.
     if proxy and urlsplit(proxy).scheme in SOCKS:
         return aiohttp.ClientSession(connector=_SocksConnector(proxy, limit=0), **options)
@@ -27,10 +27,10 @@ def session_by(proxy: str | None, **options: Any) -> aiohttp.ClientSession:
 
 
 class _SocksConnector(aiohttp.TCPConnector):
-    """Replaces the one step of aiohttp's connector that opens a socket."""
+    """A connector that opens its sockets through a SOCKS5 proxy."""
 
     def __init__(self, proxy: str, **options: Any) -> None:
-        super().__init__(resolver=_LeftToProxy(), use_dns_cache=False, **options)
+        super().__init__(resolver=_PassThroughResolver(), use_dns_cache=False, **options)
         address = urlsplit(proxy)
         self._proxy = Proxy(
             ProxyType.SOCKS5,
@@ -54,8 +54,8 @@ class _SocksConnector(aiohttp.TCPConnector):
         return await self._wrap_existing_connection(*args, req=req, timeout=timeout, sock=opened, **options)
 
 
-class _LeftToProxy(AbstractResolver):
-    """Resolves no name: the server's may be known behind the proxy only."""
+class _PassThroughResolver(AbstractResolver):
+    """A resolver that returns host names unchanged, because only the proxy may be able to resolve them."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -63,4 +63,4 @@ class _LeftToProxy(AbstractResolver):
         return [ResolveResult(hostname=host, host=host, port=port, family=family, proto=0, flags=0)]
 
     async def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: this resolver holds no resources."""

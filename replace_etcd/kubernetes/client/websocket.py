@@ -27,9 +27,9 @@ class WebSockets:
     async def frames(
         self, path: str, seconds: float, silence: float
     ) -> AsyncGenerator[tuple[int, bytes], None]:
-        """Yield each piece of data with its channel; `ConnectionBroken` if the stream does not end normally.
+        """Yield the channel and the data of each frame; raise `ConnectionBroken` if the stream does not end normally.
 
-        Errors are translated here and not around the sink, whose own errors (a full disk) are also OSErrors.
+        Errors are converted here and not around the caller's sink, whose own errors (a full disk) are also OSErrors.
         """
         end = asyncio.get_running_loop().time() + seconds
         try:
@@ -51,9 +51,9 @@ class WebSockets:
         except Unauthenticated as error:
             raise NotSent(f"exec was not sent: {error.message}") from error
         except ExecRefused as error:
-            if error.status == 401:  # it says nothing of the pod, and renewed credentials may help
+            if error.status == 401:  # unrelated to the pod; renewed credentials may help
                 raise NotSent(f"{error}: {self._connection.identity_problem}") from error
-            if error.status in (400, 403, 404, 422):  # 422 is a policy that refuses
+            if error.status in (400, 403, 404, 422):  # 422: an admission policy denies the exec
                 raise NotStarted(str(error)) from error
             raise
         async with socket:
@@ -61,13 +61,13 @@ class WebSockets:
 
 
 class ConnectionBroken(Exception):
-    """The connection broke, or nothing came for too long."""
+    """The WebSocket connection broke or timed out."""
 
 
 async def _next_message(
     socket: aiohttp.ClientWebSocketResponse, silence: float, end: float
 ) -> aiohttp.WSMessage | None:
-    """Return the next message, None at the end; `TimeoutError` after `end`, even if messages keep coming."""
+    """Return the next message, or None after the last; raise `TimeoutError` at `end`, even if messages keep coming."""
     left = end - asyncio.get_running_loop().time()
     if left <= 0:
         raise TimeoutError

@@ -1,4 +1,7 @@
-"""The cordon of a node: one annotation for each holder, so that replacements on one node do not undo each other's."""
+"""Cordons and uncordons a node that several replacements may share.
+
+Each replacement that needs the cordon (a holder) adds its own annotation, and only the last holder uncordons the node.
+"""
 
 from replace_etcd.cluster import NODE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
@@ -7,17 +10,17 @@ from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 HOLDER_PREFIX = "replace-etcd/cordon."
-EXCLUSIVE = "replace-etcd/exclusive"  # its value: the user cluster whose replacement has the node to itself
+EXCLUSIVE = "replace-etcd/exclusive"  # names the user cluster whose replacement has locked the node
 
 
 def must_be_cordoned(node: Object, target: ReplacementTarget) -> None:
-    """Check that the node is still cordoned: the member could start on data that is about to be deleted."""
+    """Raise if the node was uncordoned: the failed member could start on data that is about to be deleted."""
     if not node["spec"].get("unschedulable"):
         raise PreconditionFailed(f"somebody uncordoned {target.node}")
 
 
 def must_be_unscheduled(pod: Object | None, target: ReplacementTarget) -> None:
-    """Check that the evicted pod's successor has no node: it would run on data that is about to be deleted."""
+    """Raise if the evicted pod's successor has a node: it would run on data that is about to be deleted."""
     if pod is not None and pod["spec"].get("nodeName"):
         raise PreconditionFailed(
             f"pod {target.replica} was scheduled to {pod['spec']['nodeName']} in spite of the cordon"
@@ -37,20 +40,21 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
 
 
 def cordon_holders(node: Object) -> dict[str, str]:
-    """Return the annotations of the replacements that hold the node's cordon."""
+    """Return the node's cordon annotations, one for each replacement that holds the cordon."""
     annotations = node["metadata"].get("annotations") or {}
     return {key: value for key, value in annotations.items() if key.startswith(HOLDER_PREFIX)}
 
 
 def exclusive_holder(node: Object | None) -> str:
-    """Return the user cluster whose replacement has the node to itself; empty if there is none."""
+    """Return the user cluster whose replacement has locked the node; empty if the node is not locked."""
     return str(((node or {"metadata": {}})["metadata"].get("annotations") or {}).get(EXCLUSIVE, ""))
 
 
 def cordon(node: Object, holder: str, *, adopt: bool = False) -> tuple[Patch, str]:
-    """Return the patch that makes `holder` a holder of the cordon, and a note; the patch is empty if it is one.
+    """Return the patch that cordons the node on behalf of `holder` (empty if that is done), and a note for the log.
 
-    A cordon without a holder is somebody else's: it is refused, unless the plan says to `adopt` it.
+    A cordon without a holder was set by somebody else. It raises `PreconditionFailed`, unless the plan says to `adopt`
+    it.
     """
     holders = cordon_holders(node)
     unschedulable = bool(node["spec"].get("unschedulable"))
@@ -78,7 +82,7 @@ async def release_node(
     keep_exclusive: bool = False,
     found: Object | None = None,
 ) -> None:
-    """Remove this user cluster's annotations from the node; a node that is gone, or another one, is left alone."""
+    """Release this user cluster's cordon and node lock; do nothing if the node was deleted or replaced."""
     holder = HOLDER_PREFIX + target.user_cluster
 
     def decide(node: Object | None) -> Patch:
@@ -90,10 +94,10 @@ async def release_node(
 
 
 def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:
-    """Return the patch that removes a holder of the cordon, and a note.
+    """Return the patch that removes a holder of the cordon, and a note for the log.
 
-    The last holder makes the node schedulable, if it was so before. With `keep_exclusive` no other replacement may
-    have the node yet.
+    Removing the last holder makes the node schedulable. With `keep_exclusive` the node stays locked against other
+    replacements.
     """
     holders = cordon_holders(node)
     annotations = node["metadata"].get("annotations") or {}
@@ -103,7 +107,7 @@ def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tupl
         removed.add(EXCLUSIVE)
     kept = {key: value for key, value in annotations.items() if key not in removed}
     if kept == annotations:
-        return [], "this replacement had no cordon on it"
+        return [], "this replacement had not cordoned the node"
     operations: Patch = [{"op": "add", "path": "/metadata/annotations", "value": kept}]
     if others := sorted(set(holders) - {holder}):
         return operations, f"still cordoned by {', '.join(others)}"

@@ -1,4 +1,4 @@
-"""The PodDisruptionBudget as it was, and the strict one that replaces it for the time of a replacement."""
+"""Backs up and restores etcd's PodDisruptionBudget (PDB), and builds the strict PDB used during a replacement."""
 
 import json
 from typing import Any
@@ -13,26 +13,25 @@ from replace_etcd.settings import Settings
 # Fields that the server sets, and refuses or ignores in a POST: a backup with a resourceVersion cannot be created.
 SERVER_FIELDS = ("resourceVersion", "uid", "creationTimestamp", "generation", "managedFields", "selfLink")
 TEMPORARY = "replace-etcd/temporary-budget-of"
-INSTEAD_OF = (
-    "replace-etcd/instead-of"  # the original spec, so that it can be restored even if the record is lost
-)
+# This annotation holds the original spec, so that the PDB can be restored even if the record is lost.
+INSTEAD_OF = "replace-etcd/instead-of"
 ANNOTATIONS = (TEMPORARY, INSTEAD_OF)
 STAYS_STRICT = "PodDisruptionBudget {} admits no eviction until the replacement is finished"
 
 
 def usual_budget_name(stateful_set: str, settings: Settings) -> str:
-    """Return the name of the budget for a StatefulSet, unless another one selects its pods."""
+    """Return the default name of a StatefulSet's PDB, which applies unless another PDB selects its pods."""
     return settings.pdb if stateful_set == settings.stateful_set else f"{stateful_set}-pdb"
 
 
 def controller_of(budget: Object) -> str | None:
-    """Return the controller that makes the budget, and would make it again; None if there is none."""
+    """Return the controller that owns the PDB and would recreate it; None if there is no such controller."""
     owners = budget["metadata"].get("ownerReferences") or []
     return next((f"{o['kind']} {o['name']}" for o in owners if o.get("controller")), None)
 
 
 def without_server_fields(budget: Object) -> Object:
-    """Return a backup that can be created again: names, labels, annotations, owners and spec."""
+    """Return the PDB without the fields that the server sets, so that it can be created again."""
     metadata = {key: value for key, value in budget["metadata"].items() if key not in SERVER_FIELDS}
     return {
         "apiVersion": "policy/v1",
@@ -43,7 +42,11 @@ def without_server_fields(budget: Object) -> Object:
 
 
 def backup_of(budget: Object | None, recorded: Backup | None) -> Backup:
-    """Return the budget to restore: the one that exists, or, if that is temporary or deleted, the one of the record."""
+    """Return the PDB to restore after the replacement.
+
+    This is the existing PDB. If that is temporary or deleted, it is the backup in the record or, without a record, the
+    spec saved in the temporary PDB's annotation.
+    """
     if budget is not None and not is_temporary(budget):
         return Backup(manifest=without_server_fields(budget))
     if recorded is not None:
@@ -57,19 +60,19 @@ def backup_of(budget: Object | None, recorded: Backup | None) -> Backup:
 
 
 def is_ours_to_restore(budget: Object | None, recorded: Backup | None) -> bool:
-    """Whether a replacement that has a backup of the budget has deleted it, or made it strict."""
+    """Whether the record has a backup of the PDB, and the PDB is currently deleted or strict."""
     changed = budget is None or is_temporary(budget)
     return changed and recorded is not None and recorded.manifest is not None
 
 
 def temporary_annotations(input: BudgetInput) -> dict[str, str]:
-    """Return the annotations of a temporary budget."""
+    """Return the annotations that mark a PDB as temporary and save the original spec."""
     backup = input.backup.manifest
     return {TEMPORARY: input.fence.workflow_id} | ({INSTEAD_OF: json.dumps(backup["spec"])} if backup else {})
 
 
 def may_be_deleted(budget: Object, input: BudgetInput) -> bool:
-    """Return True; `PreconditionFailed` if the budget is neither temporary nor the one that was backed up."""
+    """Return True, or raise `PreconditionFailed` if the PDB is neither temporary nor the PDB that was backed up."""
     backup = input.backup.manifest
     if is_temporary(budget):  # left by an earlier run; it would block the eviction
         return True
@@ -83,7 +86,7 @@ def may_be_deleted(budget: Object, input: BudgetInput) -> bool:
 
 
 def strict_patch(budget: Object, input: BudgetInput) -> Patch:
-    """Return the patch that makes the budget admit no eviction; empty if it is temporary, or somebody else's."""
+    """Return the patch that makes the PDB forbid all evictions; empty if it is temporary or differs from the backup."""
     backup = input.backup.manifest
     if is_temporary(budget) or backup is None or budget["spec"] != backup["spec"]:
         return []
@@ -95,9 +98,9 @@ def strict_patch(budget: Object, input: BudgetInput) -> Patch:
 
 
 def restoring_patch(budget: Object, wanted: Object) -> Patch:
-    """Return the patch from the temporary budget to the backup; empty if it is restored, or somebody else's.
+    """Return the patch that restores the PDB from its backup; empty if it is restored or somebody else changed it.
 
-    A controller may have restored the spec, but not removed our annotations.
+    A controller may have restored the spec without removing our annotations; the patch then removes them.
     """
     ours = (strict_spec(wanted["spec"]["selector"]), wanted["spec"])
     if not is_temporary(budget) or budget["spec"] not in ours:
@@ -107,25 +110,25 @@ def restoring_patch(budget: Object, wanted: Object) -> Patch:
 
 
 def missing_budget(name: str) -> str:
-    """Say that there is no budget, as before the replacement."""
+    """Return the message for an etcd that had no PDB before the replacement, and so has none to restore."""
     way_out = "if somebody deleted it by step 2 of the runbook, apply its backup"
     return f"there is no PodDisruptionBudget {name}, as before the replacement; {way_out}"
 
 
 def strict_spec(selector: Object) -> Object:
-    """Return the spec of a budget that admits no eviction."""
+    """Return the spec of a PDB that forbids all evictions."""
     return {"selector": selector, "maxUnavailable": 0}
 
 
 def is_temporary(budget: Object) -> bool:
-    """Whether a replacement has made the budget, or made it strict."""
+    """Whether a replacement has created the PDB or made it strict."""
     return TEMPORARY in (budget["metadata"].get("annotations") or {})
 
 
 async def with_existing_owners(cluster: AdminCluster, manifest: Object) -> Object:
-    """Return the manifest without owners that do not exist: the garbage collector would delete the budget at once.
+    """Return the PDB without references to deleted owners, for which the garbage collector would delete it at once.
 
-    An owner that this worker may not read is left out as well: a budget without an owner still protects the pods.
+    An owner that the worker may not read is left out as well: a PDB without an owner still protects the pods.
     """
     metadata: dict[str, Any] = dict(manifest["metadata"])
     owners = metadata.pop("ownerReferences", None) or []

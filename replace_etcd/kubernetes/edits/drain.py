@@ -1,8 +1,8 @@
-"""`kubectl drain`, as a plan that can be read first and as the evictions.
+"""The equivalent of `kubectl drain`: decides which pods of a node to evict, and evicts them.
 
-The filters are kubectl's (https://github.com/kubernetes/kubectl/blob/master/pkg/drain/filters.go): finished pods
-are evicted, DaemonSet pods and mirror pods stay, unmanaged pods and emptyDir data need consent. Beyond kubectl: no
-etcd pod but the failed one is ever evicted.
+The filters are kubectl's (https://github.com/kubernetes/kubectl/blob/master/pkg/drain/filters.go): finished pods are
+evicted, DaemonSet pods and mirror pods stay, and unmanaged pods and pods with emptyDir data need an explicit option.
+Unlike kubectl, the drain never evicts an etcd pod other than the failed pod.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ MIRROR = "kubernetes.io/config.mirror"
 
 
 def verdict(pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: str) -> tuple[bool, str, str]:
-    """Return whether to evict a pod, why not, and what forbids the whole drain (empty if nothing does)."""
+    """Return whether to evict a pod, the reason if not, and why the pod blocks the whole drain (or empty)."""
     metadata, spec = pod["metadata"], pod["spec"]
     owner = next((o for o in metadata.get("ownerReferences") or [] if o.get("controller")), None)
     finished = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
@@ -50,7 +50,7 @@ async def pods_on(tools: Toolbox, node: str) -> list[Object]:
 def drain_verdicts(
     tools: Toolbox, pods: list[Object], *, delete_emptydir_data: bool, force: bool, skip: set[str]
 ) -> tuple[list[DrainedPod], list[str]]:
-    """Return every pod on the node with its verdict, and what forbids the drain."""
+    """Return the decision for each pod on the node, and the reasons that block the drain."""
     rows, forbidden = [], []
     for pod in pods:
         metadata = pod["metadata"]
@@ -74,7 +74,7 @@ def drain_verdicts(
 
 
 class Drain:
-    """One attempt to empty the node."""
+    """One attempt to drain the node."""
 
     def __init__(self, tools: Toolbox, input: DrainInput, permit: ChangePermit) -> None:
         self._tools = tools
@@ -88,8 +88,8 @@ class Drain:
     async def run(self) -> list[str]:
         """Evict the pods and wait until each is gone; return their names.
 
-        The list is made once, as in kubectl: a pod that tolerates the cordon and comes back to the node is not evicted
-        again.
+        As in kubectl, the pods are listed only once: a pod that tolerates the cordon and returns to the node is not
+        evicted again.
         """
         pods = await pods_on(self._tools, self._input.target.node)
         self._listed = {pod["metadata"]["uid"]: pod for pod in pods}
@@ -110,14 +110,14 @@ class Drain:
         return [row.name for row in evicted]
 
     async def _until_gone(self, evicted: list[DrainedPod]) -> None:
-        """`OutcomeUnknown` if one eviction fails while another may still take effect."""
+        """Evict all pods concurrently; raise `OutcomeUnknown` if one eviction fails while another has no response."""
         try:
             await gather(*(self._evict_and_wait(row) for row in evicted))
         except (ClusterError, NotYet) as error:
             if self._permit.nothing_under_way:
                 raise
             raise OutcomeUnknown(
-                f"an eviction failed while another one had no answer yet, and may take effect: {error}"
+                f"an eviction failed while another eviction had no response yet and may still take effect: {error}"
             ) from error
 
     async def _evict_and_wait(self, row: DrainedPod) -> None:
@@ -130,7 +130,7 @@ class Drain:
         self._report()
 
     def _report(self, row: DrainedPod | None = None, state: str = "") -> None:
-        """Report how many pods are gone, and what some of the others wait for."""
+        """Report in the heartbeat how many pods are gone, and the state of the first remaining pods."""
         if row is not None:
             self._remaining[_name(row)] = state
         remaining = list(self._remaining.items())
@@ -139,13 +139,13 @@ class Drain:
         report_progress(f"{self._total - len(remaining)} of {self._total} pods gone{shown}{more}")
 
     async def _evict(self, row: DrainedPod) -> str:
-        """Request the eviction; return why it is blocked, or nothing."""
+        """Request the eviction; return why it is blocked, or an empty string if it is not."""
         await self._permit.check_before_change()
         try:
             eviction = await self._tools.cluster.evict(row.namespace, row.name, uid=row.uid)
         except ClusterError as error:
             self._permit.settled()
-            if error.status == 409:  # another pod has the name now, so this one is gone
+            if error.status == 409:  # a new pod has the name, so the listed pod is gone
                 return ""
             if any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes):
                 return "its namespace is being deleted"

@@ -1,4 +1,4 @@
-"""Evictions that the API server neither admits nor refuses at first."""
+"""Retries an eviction that the API server has neither admitted nor refused."""
 
 from collections.abc import Awaitable, Callable
 
@@ -10,10 +10,10 @@ TRIES = 5
 async def evict_until_decided(
     evict: Callable[[], Awaitable[Eviction]], before_retry: Callable[[], Awaitable[None]]
 ) -> Eviction:
-    """Request the eviction, and again while the server does not decide, because the pod changed during the request.
+    """Request an eviction, and repeat it while the server cannot decide because the pod changed during the request.
 
-    It answers so for a pod that keeps crashing, and for one that recovers: `before_retry` raises if the pod must not be
-    evicted any more.
+    This happens with a crash-looping pod, but also with a pod that is recovering. `before_retry` therefore raises if
+    the pod must no longer be evicted.
     """
     eviction = await evict()
     for _ in range(TRIES - 1):

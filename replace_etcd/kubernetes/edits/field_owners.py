@@ -1,7 +1,7 @@
-"""Which managers own fields of an object, by `metadata.managedFields`; pure.
+"""Finds the field managers that own fields of an object, from `metadata.managedFields`; no I/O.
 
-A manager that *applies* a field (server-side apply, as GitOps tools do) overwrites later edits at its next apply; one
-that updates it does not
+A manager that *applies* a field (server-side apply, as GitOps tools do) overwrites our edit at its next apply; a
+manager that only updated the field does not
 (https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management).
 """
 
@@ -14,11 +14,11 @@ from replace_etcd.models import Message
 
 APPLY = "Apply"
 RUN_BY_PEOPLE = ("kubectl", "helm", "Terraform", "pulumi")
-"""How the managers' names begin that these tools have by default."""
+"""Prefixes of the default field manager names of tools that people run by hand."""
 
 
 class FieldOwner(Message):
-    """A manager that owns at least one of the fields in question."""
+    """A field manager, and those of the requested fields that it owns."""
 
     manager: str
     operation: str
@@ -27,7 +27,7 @@ class FieldOwner(Message):
 
     @property
     def applies(self) -> bool:
-        """Whether it applies the fields (server-side apply)."""
+        """Whether the manager uses server-side apply, and so overwrites edits at its next apply."""
         return self.operation == APPLY
 
 
@@ -37,7 +37,7 @@ def is_run_by_people(owner: FieldOwner) -> bool:
 
 
 def owners(found: Object, pointers: list[str]) -> list[FieldOwner]:
-    """Return the managers of the fields at these JSON pointers; a list whose items have no name has one owner."""
+    """Return the managers of the fields at these JSON pointers; a list of unnamed items counts as one field."""
     paths = {pointer: _path(found, pointer) for pointer in pointers}
     answer = []
     for entry in found["metadata"].get("managedFields") or []:
@@ -51,7 +51,7 @@ def owners(found: Object, pointers: list[str]) -> list[FieldOwner]:
 
 
 def _path(document: Any, pointer: str) -> list[str]:
-    """Write a JSON pointer in the notation of fieldsV1: `f:name`, and `k:{"name":"x"}` for an item of a list."""
+    """Convert a JSON pointer to the notation of fieldsV1: `f:name`, and `k:{"name":"x"}` for an item of a list."""
     steps = []
     for part in pointer.strip("/").split("/"):
         if not isinstance(document, list):

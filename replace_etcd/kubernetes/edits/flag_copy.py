@@ -1,9 +1,9 @@
-"""The copy of a ConfigMap in which the flag is `existing`, for the time of a replacement.
+"""Manages the temporary copy of etcd's ConfigMap in which the initial cluster state is `existing`.
 
-It has neither labels nor annotations of the original, by which a tool such as Argo CD would take it for its own, and
-delete it. The StatefulSet owns it, and not the record: whoever deletes the record would take away what the new member
-needs to restart. At the end a pod may still run with it, where a restart would cost a voter that is needed. Then that
-pod owns it, and Kubernetes deletes both together.
+The copy has none of the original's labels or annotations: with them, a tool such as Argo CD would treat the copy as its
+own and delete it. The StatefulSet owns the copy, not the record, because deleting the record must not delete a
+ConfigMap that the new member needs to restart. If restarting a pod at the end would take down a voter that is needed,
+the pod keeps using the copy. That pod then becomes the owner, and Kubernetes deletes both together.
 """
 
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
@@ -16,7 +16,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 async def keep_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
-    """Create the copy, or write it again if it differs; nothing to do if the flag is in no ConfigMap."""
+    """Create the copy of the ConfigMap, or update it if it differs; do nothing if the replacement needs no copy."""
     if not needs_copy(target):
         return
     found = await tools.cluster.get(CONFIG_MAP, target.flag.existing, target.user_cluster)
@@ -26,7 +26,7 @@ async def keep_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTar
             f"somebody deleted ConfigMap {target.flag.original}, which has etcd's options"
         )
     if found is not None and copied_from(found) != target.flag.original:
-        raise PreconditionFailed(f"ConfigMap {target.flag.existing} is no copy of {target.flag.original}")
+        raise PreconditionFailed(f"ConfigMap {target.flag.existing} is not a copy of {target.flag.original}")
     if original is None:
         return
     wanted = copy_of(original, target)
@@ -46,7 +46,7 @@ async def keep_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTar
 
 
 async def give_up_copy(tools: Toolbox, target: ReplacementTarget) -> None:
-    """Delete the copy, or leave it to the pods that still run with it; done if it is gone."""
+    """Delete the copy of the ConfigMap or, if pods still use it, make those pods its owners. Idempotent."""
     if not needs_copy(target):
         return
     found = await tools.cluster.get(CONFIG_MAP, target.flag.existing, target.user_cluster)
@@ -54,7 +54,7 @@ async def give_up_copy(tools: Toolbox, target: ReplacementTarget) -> None:
     if copied_from(found) != target.flag.original or found is None or stateful_set is None:
         return
     if flag_of(stateful_set, target) == target.flag.existing:
-        return  # somebody else wants it so
+        return  # somebody has pointed the template at the copy, so it is still needed
     users = [
         pod for pod in await pods_of(tools, stateful_set) if flag_in_pod(pod, target) == target.flag.existing
     ]
@@ -67,7 +67,7 @@ async def give_up_copy(tools: Toolbox, target: ReplacementTarget) -> None:
 
 
 def copy_of(original: Object, target: ReplacementTarget) -> Object:
-    """Return the copy: all of the data, with `existing`."""
+    """Return the manifest of the copy: all of the original's data, with the initial cluster state `existing`."""
     stateful_set = {"metadata": {"name": stateful_set_name(target), "uid": target.stateful_set_uid}}
     binary = {"binaryData": original["binaryData"]} if "binaryData" in original else {}
     return {

@@ -1,7 +1,8 @@
-"""The headless Service, which gives a pod its name in DNS only once it is Ready, unless it says otherwise.
+"""Sets and restores `publishNotReadyAddresses` on etcd's headless Service.
 
-The others find a new member by that name, and it is not Ready before they have. So the Service names all pods for the
-time of a replacement. An annotation tells that from a Service that always does.
+Without that field, a pod gets its DNS name only once it is Ready. But the survivors reach a new member by that name,
+and the member is not Ready until they do. So the field is set during a replacement. An annotation distinguishes our
+change from a Service that always has the field.
 """
 
 import json
@@ -19,25 +20,26 @@ OURS = "replace-etcd/names-all-pods"
 
 
 def names_all_pods(service: Object) -> bool:
-    """Whether it names pods that are not Ready, too."""
+    """Whether the Service publishes the DNS names of pods that are not Ready."""
     return service["spec"].get(ALL_PODS) is True
 
 
 def is_ours_to_restore(service: Object) -> bool:
-    """Whether it names them only because of a replacement."""
+    """Whether a replacement has set `publishNotReadyAddresses` on the Service, and so has to remove it."""
     return OURS in (service["metadata"].get("annotations") or {})
 
 
 async def name_all_pods(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
-    """Let the Service of the plan name all pods; nothing to do if the plan has none."""
+    """Set `publishNotReadyAddresses` on the target's Service; do nothing if the plan does not require it."""
     if name := target.service_to_widen:
         await guarded_patch(tools, permit, SERVICE, name, target.user_cluster, change=_widened)
 
 
 async def name_ready_pods(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
-    """Restore the Service, if a replacement has changed it.
+    """Remove `publishNotReadyAddresses` from the Service if a replacement has set it.
 
-    It is written even if nothing was changed: a late patch of ours tests the resourceVersion, and fails then.
+    The Service is written even if it was not changed. That changes its resourceVersion, so that a delayed patch from a
+    stale attempt fails.
     """
     if name := target.service_to_widen:
         for change in (_restored, _untouched):
@@ -45,30 +47,30 @@ async def name_ready_pods(tools: Toolbox, permit: ChangePermit, target: Replacem
 
 
 async def must_name_all_pods(tools: Toolbox, target: ReplacementTarget) -> None:
-    """`PreconditionFailed` if somebody has reverted the Service: the others would not find the new member.
+    """Raise if `publishNotReadyAddresses` was reverted: the survivors could not resolve the new member's name.
 
-    After the removal it is no reason to stop: the Service is widened again while the new member is waited for.
+    After the member's removal this is no reason to stop: the step that waits for the new member sets the field again.
     """
     if (name := target.service_to_widen) and not target.is_removed:
         found = await tools.cluster.get(SERVICE, name, target.user_cluster)
         if found is None or not names_all_pods(found):
             raise PreconditionFailed(
-                f"somebody reverted Service {name}: it does not name pods that are not Ready"
+                f"somebody reverted Service {name}: {ALL_PODS} is not set, so the new member would have no DNS name"
             )
 
 
 def widen_by_kubectl(target: ReplacementTarget) -> str:
-    """Return the command that lets the Service name all pods, until a replacement or a person restores it."""
+    """Return the kubectl command that sets `publishNotReadyAddresses` and marks the change as ours."""
     return _by_kubectl(target, {"metadata": {"annotations": {OURS: "true"}}, "spec": {ALL_PODS: True}})
 
 
 def restore_by_kubectl(target: ReplacementTarget) -> str:
-    """Return the command that restores the Service; it also succeeds if somebody has restored a part of it."""
+    """Return the kubectl command that restores the Service; it also succeeds if the Service is partly restored."""
     return _by_kubectl(target, {"metadata": {"annotations": {OURS: None}}, "spec": {ALL_PODS: None}})
 
 
 def way_to_restore(target: ReplacementTarget) -> WayOut:
-    """Return the advice for a Service that the worker could not restore."""
+    """Return the remedy for a Service that the worker could not restore."""
     return WayOut(sentence="restore the Service", commands=[restore_by_kubectl(target)])
 
 

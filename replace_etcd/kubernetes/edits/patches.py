@@ -1,8 +1,8 @@
-"""JSON patches that apply only to the version that was read, for objects that others write as well.
+"""JSON patches that apply only to the resourceVersion that was read, for objects that have other writers.
 
-Controllers and kubelets write the status all the time, which changes the resourceVersion. A failed `test` of it answers
-422, and so does any other refused patch. So after a 422 the object is read again, and if its version has changed, the
-patch is computed anew.
+Controllers and kubelets update the status all the time, which changes the resourceVersion. A failed `test` of the
+resourceVersion returns 422, but so does any other invalid patch. So after a 422 the object is read again, and the patch
+is recomputed only if the resourceVersion has changed.
 """
 
 from collections.abc import Callable
@@ -18,36 +18,36 @@ Change = Callable[[Object | None], Patch]
 
 
 class ChangePermit(Protocol):
-    """The right to change things, checked right before each change; an attempt that holds the record has it."""
+    """The permission to change the cluster, checked before each change. The attempt that holds the record has it."""
 
     async def check_before_change(self) -> None:
-        """Raise if another attempt has the right now; otherwise the change counts as under way."""
+        """Raise if another attempt holds the record now; otherwise count one change as in flight."""
 
     def settled(self) -> None:
-        """Say that the change was answered."""
+        """Note that the API server has responded to the change, so that it is no longer in flight."""
 
     @property
     def nothing_under_way(self) -> bool:
-        """Whether no change can still take effect."""
+        """Whether no change is in flight, so that none can still take effect."""
 
 
 def tested(path: str, value: object) -> dict[str, object]:
-    """Return the operation that fails unless the value is there."""
+    """Return the JSON patch operation that fails the patch unless the path has this value."""
     return {"op": "test", "path": path, "value": value}
 
 
 def replaced(path: str, value: object) -> dict[str, object]:
-    """Return the operation that replaces a value."""
+    """Return the JSON patch operation that replaces an existing value."""
     return {"op": "replace", "path": path, "value": value}
 
 
 def added(path: str, value: object) -> dict[str, object]:
-    """Return the operation that sets a value that may be missing."""
+    """Return the JSON patch operation that sets a value, whether or not it exists."""
     return {"op": "add", "path": path, "value": value}
 
 
 def touch(found: Object) -> dict[str, object]:
-    """Return an operation that changes the resourceVersion and nothing else of importance."""
+    """Return a JSON patch operation that adds a harmless annotation, only to change the resourceVersion."""
     annotations = {**(found["metadata"].get("annotations") or {}), TOUCHED: "1"}
     return {"op": "add", "path": "/metadata/annotations", "value": annotations}
 
@@ -69,10 +69,10 @@ async def guarded_patch(
     change: Change,
     found: Object | None = None,
 ) -> Object | None:
-    """Apply the patch that `change` returns for the object, if any; return the object as it is then.
+    """Apply the patch that `change` computes for the object, if it is not empty, and return the resulting object.
 
-    `change` gets None if there is no object. It may raise: nothing has been sent then. An object that was `found` just
-    now is not read first.
+    `change` receives None if the object does not exist. If `change` raises, nothing has been sent. A caller that has
+    just read the object passes it as `found`, which saves a request.
     """
     tries = TRIES
     found = found or await tools.cluster.get(kind, name, namespace)

@@ -1,7 +1,8 @@
-"""Why the scheduler would not put a pod on one particular node, or the kubelet would reject it there; pure.
+"""Explains why the scheduler would not place a pod on a given node, or the kubelet would reject it there; no I/O.
 
-Each function is one of the scheduler's filters (https://kubernetes.io/docs/reference/scheduling/config/#scheduling-plugins).
-The cordon and the node's readiness are left out: a replacement sets the cordon itself, and checks both separately.
+Each function mirrors one of the scheduler's filters
+(https://kubernetes.io/docs/reference/scheduling/config/#scheduling-plugins). The cordon and the node's readiness are
+left out: a replacement sets the cordon itself, and checks both separately.
 """
 
 import json
@@ -41,7 +42,7 @@ ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - compared, not bound
 
 @dataclass(frozen=True)
 class Obstacle:
-    """One reason, in words. It has the `taint` or the node `labels` if a change of these would remove it."""
+    """A reason why a pod cannot run on a node, with the `taint` to remove or the `labels` to add if that fixes it."""
 
     reason: str
     taint: Object | None = None
@@ -51,14 +52,14 @@ class Obstacle:
 def obstacles_on(
     node: Object, pod: Object, *, others: list[Object], nodes: list[Object], volume: Object | None = None
 ) -> list[Obstacle]:
-    """Return what keeps the pod off the node.
+    """Return the reasons why the pod cannot run on the node.
 
-    `others` are the known pods that stay, and `nodes` the known nodes; what is not known is no obstacle. Pod affinity
-    and topology spread need to see everything, and are in `obstacles_in_cluster`.
+    `others` are the known pods that will remain, and `nodes` the known nodes; unknown pods and nodes cause no obstacle.
+    Pod affinity and topology spread need complete lists, and are checked by `obstacles_in_cluster`.
     """
     name = node["metadata"]["name"]
     staying = [other for other in others if not has_ended(other)]
-    # The scheduler preempts pods of a lower priority, so that these are in nobody's way.
+    # The scheduler preempts pods of a lower priority, so those pods are no obstacle.
     here = [other for other in staying if other["spec"].get("nodeName") == name and not _preempts(pod, other)]
     elsewhere = [other for other in staying if other["spec"].get("nodeName") != name]
     reasons = [
@@ -75,14 +76,14 @@ def obstacles_on(
 def obstacles_in_cluster(
     node: Object, pod: Object, *, others: list[Object], nodes: list[Object]
 ) -> list[Obstacle]:
-    """Return the obstacles that can be told only from all nodes and all pods of the pod's namespace."""
+    """Return the obstacles from pod affinity and topology spread, given all nodes and all pods of the namespace."""
     staying = [other for other in others if not has_ended(other)]
     reasons = [*_affinity(pod, node, staying, nodes), *_spread(pod, node, staying, nodes)]
     return [Obstacle(reason) for reason in reasons]
 
 
 def written(taint: Object) -> str:
-    """Return a taint as `kubectl taint` writes it."""
+    """Format a taint in the syntax of `kubectl taint`."""
     value = f"={taint['value']}" if taint.get("value") else ""
     return f"{taint['key']}{value}:{taint['effect']}"
 
@@ -93,14 +94,14 @@ def _taints(pod: Object, node: Object) -> Iterator[Obstacle]:
             continue
         reason = f"{node['metadata']['name']} has the taint {written(taint)}, which the pod does not tolerate"
         if condition := SET_BY_CONDITION.get(taint["key"]):  # Kubernetes would set the taint again at once
-            said = _condition(node, condition).get("message")
-            yield Obstacle(f"{reason} ({condition}: {said})" if said else reason)
+            message = _condition(node, condition).get("message")
+            yield Obstacle(f"{reason} ({condition}: {message})" if message else reason)
         else:
             yield Obstacle(reason, taint=taint)
 
 
 def _pressure(pod: Object, node: Object) -> Iterator[str]:
-    """The kubelet rejects all but critical pods under these conditions, whatever the pods tolerate."""
+    """Yield the node's pressure conditions, under which the kubelet rejects non-critical pods despite tolerations."""
     reported = {SET_BY_CONDITION.get(taint["key"]) for taint in untolerated_taints(pod, node)}
     for name in ("DiskPressure", "PIDPressure"):
         condition = _condition(node, name)
@@ -119,7 +120,7 @@ def _selectors(pod: Object, node: Object) -> Iterator[Obstacle]:
     wanted = spec.get("nodeSelector") or {}
     if lacking := {key: value for key, value in wanted.items() if labels_of(node).get(key) != value}:
         listed = ", ".join(f"{key}={value}" for key, value in lacking.items())
-        # A label with another value says something else about the node, and is not ours to overwrite.
+        # Never suggest overwriting a label that has another value: it describes the node.
         addable = lacking if lacking.keys().isdisjoint(labels_of(node)) else {}
         yield Obstacle(f"{name} lacks {listed}, which the pod's node selector requires", labels=addable)
     if "its node affinity" in unmet_selectors(pod, node):
@@ -142,12 +143,12 @@ def _resources(pod: Object, node: Object, here: list[Object]) -> Iterator[str]:
         free = max(quantity(allocatable.get(resource, 0)) - taken.get(resource, 0), Decimal())
         if amount > free:
             yield (
-                f"Insufficient {resource}: the pod requests {_shown(resource, amount)},"
-                f" and {node['metadata']['name']} has {_shown(resource, free)} free without the old pod"
+                f"Insufficient {resource}: the pod requests {_format_amount(resource, amount)},"
+                f" and {node['metadata']['name']} has {_format_amount(resource, free)} free without the old pod"
             )
 
 
-def _shown(resource: str, amount: Decimal) -> str:
+def _format_amount(resource: str, amount: Decimal) -> str:
     if resource == "cpu":
         return f"{amount * 1000:.0f}m"
     is_bytes = resource in ("memory", "ephemeral-storage") or resource.startswith("hugepages-")
@@ -159,11 +160,11 @@ def _host_ports(pod: Object, here: list[Object]) -> Iterator[str]:
         for other in here:
             addresses = {theirs for theirs, same in _ports(other) if same == port}
             if addresses and (address in addresses or ALL_ADDRESSES in {address, *addresses}):
-                yield f"pod {_named(other)} has the host port {port}"
+                yield f"pod {_full_name(other)} has the host port {port}"
 
 
 def _ports(pod: Object) -> Iterator[tuple[str, str]]:
-    """Find the address and the port with its protocol of each host port."""
+    """Yield the host IP and the `port/protocol` of each host port of the pod."""
     for container in lasting_containers(pod["spec"]):
         for port in container.get("ports") or []:
             number = port["containerPort"] if pod["spec"].get("hostNetwork") else port.get("hostPort")
@@ -180,9 +181,11 @@ def _anti_affinity(pod: Object, node: Object, others: list[Object], nodes: list[
                 key = term["topologyKey"]
                 if key in there and there[key] == labels_of(node).get(key) and selects(term, owner, selected):
                     whose = (
-                        "the pod's anti-affinity excludes" if owner is pod else "its anti-affinity excludes"
+                        "the pod's anti-affinity excludes"
+                        if owner is pod
+                        else "that pod's anti-affinity excludes"
                     )
-                    yield f"pod {_named(other)} runs in {key}={there[key]}, and {whose} that"
+                    yield f"pod {_full_name(other)} runs in {key}={there[key]}, and {whose} this domain"
 
 
 def _affinity(pod: Object, node: Object, others: list[Object], nodes: list[Object]) -> Iterator[str]:
@@ -219,7 +222,7 @@ def _spread(pod: Object, node: Object, others: list[Object], nodes: list[Object]
         domains = {
             each["metadata"]["name"]: labels_of(each)[key]
             for each in nodes
-            if each is node or (keys <= labels_of(each).keys() and _counts(constraint, pod, each))
+            if each is node or (keys <= labels_of(each).keys() and _is_eligible(constraint, pod, each))
         }
         pods = Counter(
             domains.get(other["spec"].get("nodeName"))
@@ -236,8 +239,8 @@ def _spread(pod: Object, node: Object, others: list[Object], nodes: list[Object]
             )
 
 
-def _counts(constraint: Object, pod: Object, node: Object) -> bool:
-    """Whether the node's domain takes part in a spread constraint."""
+def _is_eligible(constraint: Object, pod: Object, node: Object) -> bool:
+    """Whether the node's topology domain is eligible for a spread constraint."""
     by_affinity = constraint.get("nodeAffinityPolicy") == "Ignore" or not unmet_selectors(pod, node)
     return by_affinity and (
         constraint.get("nodeTaintsPolicy") != "Honor" or not untolerated_taints(pod, node)
@@ -248,5 +251,5 @@ def _labels_by_node(nodes: list[Object]) -> dict[str, dict[str, str]]:
     return {node["metadata"]["name"]: labels_of(node) for node in nodes}
 
 
-def _named(pod: Object) -> str:
+def _full_name(pod: Object) -> str:
     return f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"

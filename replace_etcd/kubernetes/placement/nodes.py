@@ -1,4 +1,4 @@
-"""What a Node and its Lease say about the machine."""
+"""Reads the state of a machine from its Node and Lease, and finds the node of a local volume."""
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
@@ -6,7 +6,7 @@ from replace_etcd.models.plan import ReplacementTarget
 
 NODE_LEASES = "kube-node-lease"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
-"""On a claim: the node for which the scheduler had the volume made."""
+"""The annotation of a claim that names the node for which its volume was provisioned."""
 
 
 def node_is_ready(node: Object) -> bool:
@@ -16,31 +16,32 @@ def node_is_ready(node: Object) -> bool:
 
 
 def lease_renewed_at(lease: Object | None) -> str:
-    """Return when the node last renewed its Lease, as the API server writes it; empty if it never did."""
+    """Return the `renewTime` of a node's Lease as the API server wrote it; empty if the Lease was never renewed."""
     return str(lease["spec"].get("renewTime", "")) if lease else ""
 
 
 def deleted_node(name: str) -> Object:
-    """Return what stands for a Node that was deleted, as by a cloud's controller once the machine is gone."""
+    """Return a placeholder for a deleted Node; a cloud controller deletes the Node once its machine is gone."""
     return {"metadata": {"name": name, "uid": ""}, "spec": {}}
 
 
 def is_deleted(node: Object) -> bool:
-    """Whether there is no such Node any more."""
+    """Whether this is the placeholder for a deleted Node."""
     return not node["metadata"].get("uid", "unknown")
 
 
 def is_planned_node(node: Object | None, target: ReplacementTarget) -> bool:
-    """Whether it is the node of the plan; one that was not Ready may be deleted since, which is no sign of life."""
+    """Whether this is the node named in the plan. A deleted node matches if it was not Ready at planning time."""
     if node is None:
         return not target.node_ready
     return bool(node["metadata"]["uid"] == target.node_uid)
 
 
 def node_of_volume(volume: Object, claim: Object) -> str:
-    """Return the name of the only node that can use the volume; empty if others can, too.
+    """Return the name of the only node that can use the volume; empty if several nodes can.
 
-    If the scheduler has not noted the node's name, it is taken to be that of its host.
+    If the claim has no selected-node annotation, the host name in the volume's node affinity is used as the node's
+    name.
     """
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     selected = (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE, "")

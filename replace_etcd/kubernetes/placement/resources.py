@@ -1,4 +1,4 @@
-"""What a pod takes from a node and from a ResourceQuota; pure.
+"""Computes the resources that a pod uses on a node and in a ResourceQuota; no I/O.
 
 https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/#resource-sharing-within-containers
 """
@@ -61,7 +61,7 @@ def total(parts: Iterable[Amounts]) -> Amounts:
 
 
 def fits_quota_without(refusal: str, leaving: Iterable[Object]) -> bool:
-    """Whether the API server's refusal is that of a quota which has enough room once these pods are gone."""
+    """Whether the error is an exceeded ResourceQuota that will have enough room once the `leaving` pods are gone."""
     match = _EXCEEDED.search(refusal)
     if match is None:
         return False
@@ -73,7 +73,7 @@ def fits_quota_without(refusal: str, leaving: Iterable[Object]) -> bool:
 
 
 def _charged(pod: Object) -> Amounts:
-    """Return what the pod is charged, under each name that a quota can give it."""
+    """Return the pod's quota usage, under each resource name that a ResourceQuota can use."""
     charged = {"count/pods": Decimal(1)}
     if not has_ended(pod):
         charged |= {"pods": Decimal(1), **demands(pod)}
@@ -83,7 +83,10 @@ def _charged(pod: Object) -> Amounts:
 
 
 def _stated(container: Object, field: str) -> Amounts:
-    """A limit without a request is also the request; the API server writes that into pods, but not into templates."""
+    """Return a container's requests or limits.
+
+    A missing request defaults to the limit. The API server applies that default to pods, but not to templates.
+    """
     resources = container.get("resources") or {}
     return _amounts(resources.get("limits")) | _amounts(resources.get(field))
 

@@ -1,8 +1,8 @@
-"""Which nodes a pod could run on, by what its spec and its volume require; pure.
+"""Decides on which nodes a pod could run, from the requirements of its spec and its volume; no I/O.
 
-Only what is *required* counts, as in the scheduler's filters
-(https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/). The pod may fail to start on a node without
-an obstacle, but cannot start on one with an obstacle. `node_fit` has the filters that depend on the node's other pods.
+As in the scheduler's filters, only *required* rules count
+(https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/). An obstacle proves that the pod cannot start
+on a node; no obstacle does not prove that it can. `node_fit` has the filters that depend on the node's other pods.
 """
 
 import math
@@ -30,7 +30,7 @@ Domain = tuple[str, str]
 
 
 def obstacles(pod: Object, node: Object, volume: Object | None, excluded: set[Domain]) -> list[str]:
-    """Return what keeps the pod off the node; its anti-affinity keeps it off the `excluded` domains."""
+    """Return the reasons why the pod cannot run on the node; `excluded` is the result of `excluded_domains`."""
     found = []
     if volume is not None and not volume_fits(volume, node):
         found.append("the volume's node affinity")
@@ -51,7 +51,7 @@ def unmet_selectors(pod: Object, node: Object) -> list[str]:
 
 
 def excluded_domains(pod: Object, others: list[Object], nodes: list[Object]) -> set[Domain]:
-    """Return where the pod's required anti-affinity forbids it to run; it is the same for each of hundreds of nodes."""
+    """Return the topology domains that the pod's required anti-affinity excludes; computed once for all nodes."""
     labels = {node["metadata"]["name"]: labels_of(node) for node in nodes}
     found = set()
     for term in required(pod["spec"], "podAntiAffinity") or []:
@@ -64,9 +64,9 @@ def excluded_domains(pod: Object, others: list[Object], nodes: list[Object]) -> 
 
 
 def selects(term: Object, owner: Object, other: Object) -> bool:
-    """Whether an affinity term or a spread constraint of the pod `owner` counts the other pod.
+    """Whether an affinity term or a spread constraint of the pod `owner` selects the other pod.
 
-    Of a namespace only the name is known, so a selector for its other labels selects no namespace.
+    Only the name of a namespace is known, so a namespace selector that uses other labels selects nothing.
     """
     namespace, by_labels = other["metadata"].get("namespace", ""), term.get("namespaceSelector")
     if by_labels is None:
@@ -87,7 +87,7 @@ def selects(term: Object, owner: Object, other: Object) -> bool:
 
 
 def volume_fits(volume: Object, node: Object) -> bool:
-    """Whether a PersistentVolume can be used on a node: anywhere, if it has no node affinity."""
+    """Whether a PersistentVolume can be used on a node; a volume without node affinity can be used on any node."""
     return _matches_node((volume["spec"].get("nodeAffinity") or {}).get("required"), node)
 
 
@@ -158,5 +158,5 @@ def labels_of(found: Object) -> dict[str, str]:
 
 
 def _number(text: str | None) -> float:
-    """Return an integer label; any other is neither greater nor less than a number."""
+    """Parse an integer label. Any other value becomes NaN, which is neither greater nor less than a number."""
     return int(text) if text and text.removeprefix("-").isdecimal() else math.nan

@@ -1,4 +1,4 @@
-"""Whether a claim has a usable PersistentVolume, and which one it can get where nothing creates volumes; pure.
+"""Checks whether a claim has a usable PersistentVolume, or could be bound to an existing volume; no I/O.
 
 https://kubernetes.io/docs/concepts/storage/persistent-volumes/#binding
 """
@@ -8,11 +8,11 @@ from replace_etcd.kubernetes.placement.resources import quantity
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 RETAIN = "Retain"
-KEPT_FOR = "replace-etcd/kept-for"  # on a PersistentVolume that was left on a dead node: whose it was, and its policy
+KEPT_FOR = "replace-etcd/kept-for"  # on a volume left on a dead node: its former user and reclaim policy
 
 
 def fits_claim(volume: Object, wanted: Object) -> bool:
-    """Whether a volume is free, and as the spec of a claim asks for."""
+    """Whether a PersistentVolume is unbound and satisfies the spec of a claim."""
     offered = volume["spec"]
     return (
         not offered.get("claimRef")
@@ -25,7 +25,7 @@ def fits_claim(volume: Object, wanted: Object) -> bool:
 
 
 def claim_problem(claim: Object) -> str:
-    """Return why no new pod can use the claim; empty if one can."""
+    """Return why a new pod cannot use the claim; empty if the claim is usable."""
     name, phase = claim["metadata"]["name"], (claim.get("status") or {}).get("phase", "Bound")
     if since := claim["metadata"].get("deletionTimestamp"):
         return f"claim {name} is being deleted since {since}"
@@ -33,7 +33,7 @@ def claim_problem(claim: Object) -> str:
 
 
 def volume_problem(name: str, volume: Object | None) -> str:
-    """Return why a new pod cannot rely on the PersistentVolume of a bound claim; empty if it can."""
+    """Return why a new pod cannot use the PersistentVolume of a bound claim; empty if the volume is usable."""
     if volume is None:
         return f"PersistentVolume {name} does not exist"
     if since := volume["metadata"].get("deletionTimestamp"):

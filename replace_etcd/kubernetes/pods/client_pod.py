@@ -1,8 +1,8 @@
-"""The manifest of the client Pod, which runs `etcdctl` as etcd's root; pure.
+"""The manifest of the client Pod, which runs `etcdctl` as etcd's root user; no I/O.
 
-It is for an etcd whose authentication is on, and whose own pods have neither certificate nor password of root. The
-record owns it, so that Kubernetes deletes it together with the record: at the end of a replacement, a rollback or a
-clean-up by hand.
+The Pod is needed if etcd has authentication enabled and its own pods have neither a certificate nor the password of
+root. The record owns the Pod, so that Kubernetes deletes both together: at the end of a replacement, a rollback or a
+manual clean-up.
 """
 
 from replace_etcd.cluster import Object
@@ -23,17 +23,17 @@ CONTAINER = "etcdctl"
 
 
 def client_pod_name(settings: Settings) -> str:
-    """Return the Pod's name, which no utility Pod has: theirs end with a number."""
+    """Return the client Pod's name. It cannot collide with a utility Pod's name, which ends with a number."""
     return f"{settings.utility_name_prefix}-client"
 
 
 def access_in_client_pod(target: ReplacementTarget, settings: Settings) -> EtcdctlAccess:
-    """Return how `etcdctl` reaches the members: as in the utility Pod, which has the same files."""
+    """Return the `etcdctl` options for the client Pod, which mounts the same files as the utility Pod."""
     return access_in_utility_pod(target, settings)
 
 
 def client_pod(target: ReplacementTarget, settings: Settings, record: Object) -> Object:
-    """Return the Pod; it may run on any node that takes etcd's pods."""
+    """Return the manifest of the client Pod, which may run on any node that accepts etcd's pods."""
     metadata = record["metadata"]
     owner = {
         "apiVersion": "v1",
@@ -72,9 +72,9 @@ def is_owned_by_record(pod: Object, settings: Settings) -> bool:
 
 
 def can_be_used(pod: Object, target: ReplacementTarget) -> bool:
-    """Whether the Pod is Ready, or starts, and has the Secret of the plan.
+    """Whether an existing client Pod is Ready or starting, and mounts the Secret named in the plan.
 
-    It has no readiness probe: if it runs and is not Ready, its node is dead or its container has ended.
+    The Pod has no readiness probe: if it is Running but not Ready, its node is dead or its container has exited.
     """
     secrets = [
         volume["secret"]["secretName"]

@@ -1,7 +1,7 @@
-"""The Pod that shows whether a node can start the containers of the etcd pod template; pure.
+"""The image trial Pod, which tests whether a node can start the containers of etcd's pod template; no I/O.
 
-It has the template's images, variables, Secrets and ConfigMaps, but no claim, and none of its labels or commands. So
-no Service sends requests to it, and it never starts a member.
+The Pod has the template's images, variables, Secrets and ConfigMaps, but no claim, and none of the template's labels or
+commands. So no Service sends requests to the Pod, and it never starts a member.
 """
 
 import posixpath
@@ -12,16 +12,16 @@ from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.trial_pod import LABEL, LIFE_SECONDS, NOT_CREATED, NOT_PULLED
 
 NO_PROGRAM = "/replace-etcd-runs-nothing"
-"""The command for an unknown image: the runtime misses it only after the image is pulled and the container created."""
+"""A nonexistent command for unknown images: it fails only after the image is pulled and the container is created."""
 NOT_RUN = ("StartError", "ContainerCannotRun", "ContainerStatusUnknown")
-_ENDS_A_TRIAL = (
+_START_FAILURES = (
     *NOT_PULLED,
     *NOT_CREATED,
     "RunContainerError",
     "ImageInspectError",
     "SignatureValidationFailed",
 )
-_OF_POD = (
+_COPIED_POD_FIELDS = (
     "serviceAccountName",
     "imagePullSecrets",
     "securityContext",
@@ -29,12 +29,20 @@ _OF_POD = (
     "tolerations",
     "os",
 )
-_OF_CONTAINER = ("name", "image", "imagePullPolicy", "env", "envFrom", "securityContext", "resources")
+_COPIED_CONTAINER_FIELDS = (
+    "name",
+    "image",
+    "imagePullPolicy",
+    "env",
+    "envFrom",
+    "securityContext",
+    "resources",
+)
 _WITHOUT_DATA = {"secret", "configMap", "projected", "downwardAPI"}
 
 
 def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
-    """Return the containers of which the old pod does not show that they start on the node, each with the reason."""
+    """Return the containers that need a trial, each with the reason why the old pod does not prove that it starts."""
     had = {each["name"]: each.get("image") for each in all_containers(old["spec"])}
     statuses, found = _statuses(old), {}
     for container in all_containers(pod["spec"]):
@@ -48,7 +56,7 @@ def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
 
 def _has_run(status: Object | None) -> bool:
     state, last = (status or {}).get("state") or {}, (status or {}).get("lastState") or {}
-    if (state.get("waiting") or {}).get("reason") in _ENDS_A_TRIAL:
+    if (state.get("waiting") or {}).get("reason") in _START_FAILURES:
         return False
     ended = state.get("terminated") or last.get("terminated")
     return "running" in state or (ended is not None and ended.get("reason") not in NOT_RUN)
@@ -61,13 +69,16 @@ def _statuses(pod: Object) -> dict[str, Object]:
 
 
 def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) -> Object:
-    """Return the trial for the new `pod`, whose container `etcd` runs etcd; init containers become regular ones."""
+    """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers.
+
+    `etcd` is the name of the container that runs etcd.
+    """
     spec = pod["spec"]
     volumes = [volume for volume in spec["volumes"] if not _WITHOUT_DATA.isdisjoint(volume)]
     kept = {volume["name"] for volume in volumes}
     containers = [
         {
-            **{field: each[field] for field in _OF_CONTAINER if field in each},
+            **{field: each[field] for field in _COPIED_CONTAINER_FIELDS if field in each},
             "command": _version_command(each) if each["name"] == etcd else [NO_PROGRAM],
             "volumeMounts": [mount for mount in each.get("volumeMounts") or [] if mount["name"] in kept],
             "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -79,7 +90,7 @@ def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) 
         "kind": "PersistentVolumeClaim",
         "name": claim["metadata"]["name"],
         "uid": claim["metadata"]["uid"],
-        "controller": True,  # so that it blocks no drain
+        "controller": True,  # so that the Pod does not block a drain
     }
     return {
         "apiVersion": "v1",
@@ -91,7 +102,7 @@ def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) 
             "ownerReferences": [owner],
         },
         "spec": {
-            **{field: spec[field] for field in _OF_POD if field in spec},
+            **{field: spec[field] for field in _COPIED_POD_FIELDS if field in spec},
             "nodeName": node,  # another replacement may have cordoned the node
             "containers": containers,
             "volumes": volumes,
@@ -103,13 +114,13 @@ def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) 
 
 
 def _version_command(container: Object) -> list[str]:
-    """Return a command that prints a version: of the template's own program if that is etcd, otherwise of etcdctl."""
+    """Return `etcd --version` if the container runs etcd directly, and otherwise `etcdctl version`."""
     program = (container.get("command") or [""])[0]
     return [program, "--version"] if posixpath.basename(program) == "etcd" else ["etcdctl", "version"]
 
 
 def without_requests(trial: Object) -> Object:
-    """Return the trial with requests of zero, so that it fits on the node beside the old pod."""
+    """Return the trial Pod with resource requests of zero, so that it fits on the node beside the old pod."""
     containers = []
     for each in trial["spec"]["containers"]:
         resources = each.get("resources") or {}
@@ -128,18 +139,18 @@ def has_result(trial: Object | None) -> bool:
 
 
 def failures(trial: Object) -> Iterator[str]:
-    """Find what has kept a container of the trial from starting, in Kubernetes' words."""
+    """Yield Kubernetes' reason for each container of the trial Pod that could not start."""
     status = trial.get("status") or {}
     if status.get("phase") == "Failed" and status.get("reason"):
         yield f"the kubelet rejects the pod: {status['reason']}: {status.get('message', '')}"
         return
     for container in _own_containers(trial):
         result = _result(trial, container["name"])
-        said = str(result.get("message") or "").strip()[-300:]
-        is_expected = container["command"] == [NO_PROGRAM] and ("exitCode" in result or NO_PROGRAM in said)
+        message = str(result.get("message") or "").strip()[-300:]
+        is_expected = container["command"] == [NO_PROGRAM] and ("exitCode" in result or NO_PROGRAM in message)
         if result.get("exitCode") != 0 and not is_expected:
-            how = said or f"exit code {result.get('exitCode')}"
-            yield f"container {container['name']} ({container['image']}): {result.get('reason', 'no status')}: {how}"
+            detail = message or f"exit code {result.get('exitCode')}"
+            yield f"container {container['name']} ({container['image']}): {result.get('reason', 'no status')}: {detail}"
 
 
 def _own_containers(trial: Object) -> list[Object]:
@@ -155,4 +166,4 @@ def _own_containers(trial: Object) -> list[Object]:
 def _result(trial: Object, container: str) -> Object:
     state = _statuses(trial).get(container, {}).get("state") or {}
     waiting: Object = state.get("waiting") or {}
-    return waiting if waiting.get("reason") in _ENDS_A_TRIAL else state.get("terminated") or {}
+    return waiting if waiting.get("reason") in _START_FAILURES else state.get("terminated") or {}

@@ -1,6 +1,6 @@
-"""What Kubernetes knows of many members at once: their pods and nodes, in few requests.
+"""Reads the pods and nodes of many etcd members in few requests, for a survey.
 
-Only what a survey needs is kept of each object: the pods and nodes of a large admin cluster take hundreds of MB.
+Only the fields that a survey needs are kept: the pods and nodes of a large admin cluster take hundreds of MB.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 FEW_SELECTORS = 5
-"""With more different selectors, one list of all pods costs the API server less than a list for each."""
+"""With more label selectors than this, one list of all pods is cheaper for the API server than one list each."""
 NAMESPACES_AT_ONCE = 16
 LONGEST_REASON = 200
 VOLUMES_SECONDS = 10.0
@@ -28,14 +28,14 @@ PodName = tuple[str, str]
 
 @dataclass(frozen=True)
 class MemberPod:
-    """One pod, as far as it says something about its member."""
+    """The part of a pod's state that matters for the health of its etcd member."""
 
     node: str
     ready: bool
     running: bool
     """Whether a command can run in etcd's container."""
     why: str
-    """Why it is not Ready; empty if it is."""
+    """Why the pod is not Ready; empty if it is Ready."""
     since: datetime | None
     revision: str
     pod: Object | None = None
@@ -47,7 +47,7 @@ MISSING = MemberPod(node="", ready=False, running=False, why="it has no pod", si
 
 @dataclass(frozen=True)
 class MemberPods:
-    """The pods of many StatefulSets, and the namespaces whose pods may not be read."""
+    """The pods of many StatefulSets, and the namespaces in which the worker may not list pods."""
 
     pods: dict[PodName, MemberPod]
     forbidden: frozenset[str]
@@ -69,7 +69,10 @@ def claim_names(stateful_set: Object, pod: str) -> list[str]:
 
 
 async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selectors: set[str]) -> MemberPods:
-    """Read the pods in `containers`, which names etcd's container in each; cluster-wide if the rights allow it."""
+    """Read the pods that are the keys of `containers`, whose values name etcd's container in each pod.
+
+    The pods are listed cluster-wide if the worker is permitted to, and otherwise in each namespace.
+    """
     pods: dict[PodName, MemberPod] = {}
     forbidden: set[str] = set()
     namespaces = sorted({namespace for namespace, _ in containers})
@@ -95,14 +98,14 @@ async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selec
             await read(None)
             return MemberPods(pods, frozenset())
         except Forbidden:
-            pass  # the rights may be given in each namespace
+            pass  # the permission may be granted per namespace
     at_once = asyncio.Semaphore(NAMESPACES_AT_ONCE)
     await gather(*(read_one(namespace, at_once) for namespace in namespaces))
     return MemberPods(pods, frozenset(forbidden))
 
 
 async def read_ready_nodes(tools: Toolbox) -> dict[str, bool] | None:
-    """Return whether each node is Ready, by its name and by its host's; None if nodes may not be listed."""
+    """Return whether each node is Ready, keyed by node name and by host name; None if listing nodes is forbidden."""
     nodes: dict[str, bool] = {}
     try:
         async for page in tools.cluster.pages(NODE):
@@ -117,9 +120,9 @@ async def read_ready_nodes(tools: Toolbox) -> dict[str, bool] | None:
 async def find_lost_nodes(
     tools: Toolbox, pods: MemberPods, claims: Mapping[PodName, list[str]], nodes: Mapping[str, bool]
 ) -> MemberPods:
-    """Return the pods with a node also for those that are gone or wait, since their volume is on a lost one.
+    """Fill in the node of each missing or unscheduled pod whose volume is on a lost node.
 
-    It may be deleted, or not Ready: people then delete its pods by force.
+    A lost node is deleted or not Ready; operators often force-delete the pods of such a node.
     """
     waiting = {
         name: own
@@ -136,7 +139,7 @@ async def find_lost_nodes(
             if node and not nodes.get(node):
                 found[name] = node
 
-    with suppress(Forbidden, TimeoutError):  # then their own words have to do
+    with suppress(Forbidden, TimeoutError):  # the pods are then reported without a node
         async with asyncio.timeout(VOLUMES_SECONDS):
             await gather(*(find(name, own) for name, own in waiting.items()))
     placed = {name: replace(pods.pods.get(name, MISSING), node=node) for name, node in found.items()}
@@ -163,11 +166,11 @@ def _read_pod(pod: Object, container: str) -> MemberPod:
         why="" if ready else _why_not_ready(pod, state, conditions)[:LONGEST_REASON],
         since=datetime.fromisoformat(since) if since and not ready else None,
         revision=(pod["metadata"].get("labels") or {}).get("controller-revision-hash", ""),
-        pod=_essentials(pod, conditions["Ready"]) if ready else pod,
+        pod=_trimmed_pod(pod, conditions["Ready"]) if ready else pod,
     )
 
 
-def _essentials(pod: Object, ready: Object) -> Object:
+def _trimmed_pod(pod: Object, ready: Object) -> Object:
     metadata = {key: pod["metadata"].get(key) for key in ("name", "uid")}
     return {
         "metadata": metadata,
@@ -177,7 +180,7 @@ def _essentials(pod: Object, ready: Object) -> Object:
 
 
 def _why_not_ready(pod: Object, state: Object, conditions: Object) -> str:
-    """Return the first reason that explains the others, in Kubernetes' own words."""
+    """Return the most fundamental reason why the pod is not Ready, quoting Kubernetes."""
     if pod["metadata"].get("deletionTimestamp"):
         return "its pod is being deleted"
     scheduled = conditions.get("PodScheduled")

@@ -1,6 +1,6 @@
-"""The pod that the StatefulSet controller creates next for a replica, and whether the API server admits it.
+"""Predicts the next pod that the StatefulSet controller creates for a replica, and tests its admission.
 
-The failed pod proves nothing about its successor: it was made from an earlier template, and was admitted under earlier
+The failed pod proves nothing about its successor: it may come from an earlier template, and was admitted under earlier
 policies.
 """
 
@@ -18,11 +18,11 @@ from replace_etcd.models.plan import FlagPlace
 
 REMOVED_BY_KUBERNETES = ("foregroundDeletion", "orphan")
 NOT_ASKED = ("does not support dry run", 'cannot create resource "pods"')
-"""Refusals that are about the dry run or about the worker, and say nothing about the pod."""
+"""Errors that concern the dry run or the worker's permissions, and so say nothing about the pod's admission."""
 
 
 def new_pod(stateful_set: Object, name: str) -> Object:
-    """Return the pod as the controller sends it under `OnDelete`: from the template, with its identity and claims."""
+    """Return the pod that the controller would create under `OnDelete`: the template, with identity and claims."""
     metadata, spec = stateful_set["metadata"], stateful_set["spec"]
     template = copy.deepcopy(spec["template"])
     own = template.get("metadata") or {}
@@ -54,7 +54,10 @@ def new_pod(stateful_set: Object, name: str) -> Object:
 
 
 def with_existing(pod: Object, flag: FlagPlace) -> Object:
-    """Return the pod with the flag as the replacement sets it; the copy of a ConfigMap does not exist yet."""
+    """Return the pod with the initial cluster state `existing`.
+
+    If the state comes from a ConfigMap, the pod is unchanged, because the ConfigMap's copy does not exist yet.
+    """
     edited = copy.deepcopy(pod)
     path, _, last = in_pod(flag).rpartition("/")
     if not is_in_config_map(flag):
@@ -65,16 +68,17 @@ def with_existing(pod: Object, flag: FlagPlace) -> Object:
 
 @dataclass(frozen=True)
 class Admission:
-    """The answer to a dry run: the API server's words if it refuses the pod, or if it could not be asked."""
+    """The result of a dry run: the API server's error if it `refused` the pod, or if the result is `unknown`."""
 
     refused: str = ""
     unknown: str = ""
 
 
 async def try_admission(cluster: AdminCluster, pod: Object, leaving: list[Object]) -> Admission:
-    """Create the pod in a dry run; the `leaving` pods will have given their share of a quota back by then.
+    """Create the pod in a dry run; the quota that the `leaving` pods use counts as free.
 
-    The API server finds a name taken only after every admission plug-in has agreed, and asks the quota last.
+    A name conflict means that the pod is admitted: the API server checks the name only after all admission plugins. The
+    quota is the last of those plugins.
     """
     try:
         await cluster.create(POD, pod, pod["metadata"]["namespace"], dry_run=True)
@@ -88,9 +92,10 @@ async def try_admission(cluster: AdminCluster, pod: Object, leaving: list[Object
 
 
 async def as_admitted(cluster: AdminCluster, pod: Object) -> Object:
-    """Return the pod with what admission adds: priority, default requests, tolerations, a namespace's node selector.
+    """Return the pod with the fields that admission adds: priority, default requests, tolerations, node selector.
 
-    The API server returns it only for a free name. If it refuses that pod, as under a full quota, nothing is added.
+    The dry run uses an unused name, since only then does the API server return the pod. If the dry run is refused, for
+    example by a full quota, the pod is returned unchanged.
     """
     metadata = pod["metadata"]
     free = {**pod, "metadata": {**metadata, "name": f"{metadata['generateName']}999999"}}
@@ -107,7 +112,7 @@ def all_containers(spec: Object) -> list[Object]:
 
 
 def required_keys(pod: Object) -> dict[tuple[str, str], set[str]]:
-    """Return the Secrets and ConfigMaps without which the kubelet starts no container, by kind and name, with keys."""
+    """Return the Secrets and ConfigMaps that the pod needs to start: the required keys, by kind and name."""
     found: dict[tuple[str, str], set[str]] = {}
     for kind, reference in _references(pod["spec"]):
         if reference and not reference.get("optional"):
@@ -132,9 +137,9 @@ def _references(spec: Object) -> Iterator[tuple[str, Object | None]]:
 
 
 def lasting_finalizers(pod: Object, survivors: list[Object]) -> list[str]:
-    """Return the finalizers that probably keep the pod from ending.
+    """Return the finalizers that would probably block the deletion of the pod.
 
-    A finalizer that every survivor has belongs to a controller, which is expected to remove it.
+    A finalizer that every survivor also has is assumed to belong to a controller, which will remove it.
     """
     shared = [set(each["metadata"].get("finalizers") or []) for each in survivors]
     expected = set.intersection(*shared) if shared else set()
@@ -146,6 +151,6 @@ def lasting_finalizers(pod: Object, survivors: list[Object]) -> list[str]:
 
 
 def overdue_seconds(pod: Object, now: datetime | None) -> float:
-    """Return for how long a deleted pod has outlived its grace period; 0 if it is not deleted."""
+    """Return by how many seconds a terminating pod has exceeded its grace period; 0 if it is not terminating."""
     end = pod["metadata"].get("deletionTimestamp")
     return max(0.0, (now - datetime.fromisoformat(end)).total_seconds()) if end and now else 0.0

@@ -1,6 +1,6 @@
-"""What our Pods take from etcd's pod template, so that they are admitted and scheduled wherever etcd's pods are. Pure.
+"""The fields that our Pods copy from etcd's pod template, to be admitted and scheduled like etcd's pods; no I/O.
 
-Labels are not taken: Services, PodDisruptionBudgets and the StatefulSet would select the Pod.
+Labels are not copied: Services, PodDisruptionBudgets and the StatefulSet would select the Pod.
 """
 
 import re
@@ -21,7 +21,10 @@ def pod_fields(template: Object) -> Object:
 
 
 def security_contexts(of_pod: Object, container: Object, *, as_root: bool = True) -> dict[str, Object]:
-    """Return the contexts with which etcd runs; with `as_root`, root is named if they name no user and allow root."""
+    """Return the security contexts of etcd's pod and container.
+
+    With `as_root`, the container runs as root if the contexts name no user and do not forbid root.
+    """
     own = container.get("securityContext") or {}
     both = of_pod | own
     if as_root and "runAsUser" not in both and not both.get("runAsNonRoot"):
@@ -30,10 +33,11 @@ def security_contexts(of_pod: Object, container: Object, *, as_root: bool = True
 
 
 def resource_choices(template: Object, container: Object, refusals: str = "") -> list[Object]:
-    """Return the `resources` with which a Pod of ours may be admitted, the most modest first and etcd's own last.
+    """Return the `resources` to try for a Pod of ours until one is admitted: the smallest first, etcd's own last.
 
-    A request of zero satisfies a ResourceQuota that wants requests, and fits into a full quota and onto a full node.
-    The bounds of a LimitRange are read from the `refusals` of earlier choices: the worker has no right to list them.
+    A request of zero satisfies a ResourceQuota that requires requests, and fits into a full quota and onto a full node.
+    The bounds of a LimitRange are parsed from the `refusals` of earlier choices, because the worker has no permission
+    to list LimitRanges.
     """
     of_pod, of_container = template.get("resources") or {}, container.get("resources") or {}
     own = {

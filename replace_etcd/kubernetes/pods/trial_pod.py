@@ -1,7 +1,7 @@
-"""The trial Pod: the utility Pod without certificates, for a few commands outside of the utility Pod's lifetime.
+"""The trial Pod: a utility Pod without certificates, for commands before or after the utility Pod's lifetime.
 
-The preflight tries the image and the wipe in it, and the last step deletes kept data. The claim owns the Pod, and a
-deadline ends it if the worker is killed.
+The preflight uses it to test the image and the wipe, and the last step uses it to delete kept old data. The claim owns
+the Pod, and `activeDeadlineSeconds` stops the Pod if the worker is killed.
 """
 
 from collections.abc import AsyncIterator
@@ -24,23 +24,23 @@ START_SECONDS = 40.0
 
 
 def trial_pod_name(settings: Settings) -> str:
-    """Return the Pod's name, which no utility Pod has: theirs end with a number."""
+    """Return the trial Pod's name. It cannot collide with a utility Pod's name, which ends with a number."""
     return f"{settings.utility_name_prefix}-trial"
 
 
 def can_mount_volume(target: ReplacementTarget) -> bool:
-    """Whether a second Pod can mount the volume beside the replica's."""
+    """Whether a second Pod can mount the volume while the replica's pod has it mounted."""
     return not target.claim_is_exclusive and not target.volume_to_leave
 
 
 def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
-    """Return the Pod: it has the node, the image, the user and, if it can, the volume of the utility Pod."""
+    """Return the manifest of the trial Pod, with the utility Pod's node, image, user and, if possible, volume."""
     owner = {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "name": target.claim,
         "uid": target.claim_uid,
-        "controller": True,  # so that it blocks no drain
+        "controller": True,  # so that the Pod does not block a drain
     }
     spec = utility_pod(target, settings, RUN, 0)["spec"]
     (container,) = spec["containers"]
@@ -70,7 +70,7 @@ def is_trial(pod: Object) -> bool:
 
 
 def failure_of(pod: Object | None) -> Object:
-    """Return the state in which the container has ended or cannot start, or the kubelet's rejection; else nothing."""
+    """Return the state of a container that exited or cannot start, or the status of a failed Pod; otherwise `{}`."""
     status: Object = (pod or {}).get("status") or {}
     statuses = status.get("containerStatuses") or []
     state = next((each.get("state") for each in statuses if each["name"] == CONTAINER), None) or {}
@@ -81,19 +81,19 @@ def failure_of(pod: Object | None) -> Object:
 
 
 def why_failed(failure: Object) -> str:
-    """Return Kubernetes' own words for a failure."""
+    """Format a result of `failure_of` as Kubernetes' reason and message."""
     message = failure.get("message") or f"exit code {failure.get('exitCode')}"
     return f"{failure.get('reason', 'Error')}: {message}"
 
 
 def must_run(pod: Object) -> None:
-    """`NotStarted` if the Pod has failed."""
+    """Raise `NotStarted` if the trial Pod has failed."""
     if failure := failure_of(pod):
         raise NotStarted(f"pod {pod['metadata']['name']} does not run: {why_failed(failure)}")
 
 
 async def delete_left_over(cluster: AdminCluster, settings: Settings, namespace: str) -> None:
-    """Delete the trial Pod that a killed worker has left."""
+    """Delete the trial Pod if a killed worker has left it behind."""
     name = trial_pod_name(settings)
     left = await cluster.get(POD, name, namespace)
     if left is not None and is_trial(left):
@@ -102,7 +102,7 @@ async def delete_left_over(cluster: AdminCluster, settings: Settings, namespace:
 
 @asynccontextmanager
 async def started(cluster: AdminCluster, manifest: Object) -> AsyncIterator[Object]:
-    """Create the Pod, yield it once it is Ready or has failed, and delete it. `NotYet` if it does neither in time."""
+    """Create the Pod, yield it once it is Ready or has failed, then delete it; raise `NotYet` on a timeout."""
     name, namespace = manifest["metadata"]["name"], manifest["metadata"]["namespace"]
     pod = await cluster.create(POD, manifest, namespace)
     try:

@@ -1,4 +1,7 @@
-"""The manifest of the utility Pod, for the steps and for a person who follows the record's instructions. Pure."""
+"""The manifest of the utility Pod, which mounts the failed member's volume for the snapshot and the wipe; no I/O.
+
+The steps create the Pod, and so does an operator who follows the manual instructions in the record.
+"""
 
 import posixpath
 from collections.abc import Sequence
@@ -19,7 +22,7 @@ SLEEP_UNTIL_TERM = "trap 'exit 0' TERM; while :; do sleep 5 & wait $!; done"
 
 
 def utility_pod_name(target: ReplacementTarget, settings: Settings) -> str:
-    """Return the Pod's name as the vendor has it: a prefix and the member's ordinal."""
+    """Return the utility Pod's name as in the vendor's runbook: a prefix and the replica's ordinal."""
     return f"{settings.utility_name_prefix}-{target.ordinal}"
 
 
@@ -29,12 +32,12 @@ def data_directory(target: ReplacementTarget) -> str:
 
 
 def log_directory(target: ReplacementTarget) -> str:
-    """Return the path of etcd's log there; empty if it is in the data directory."""
+    """Return the path of etcd's WAL directory in the utility Pod; empty if the WAL is in the data directory."""
     return posixpath.normpath(f"{DATA}/{target.log_path}") if target.log_path else ""
 
 
 def access_in_utility_pod(target: ReplacementTarget, settings: Settings) -> EtcdctlAccess:
-    """Return how `etcdctl` reaches the members from a Pod of ours, which has no variables to clear."""
+    """Return the `etcdctl` options for a Pod of ours, which has no `ETCDCTL_*` variables to unset."""
     update: Object = {"clear": [], "already_set": []}
     if target.client_secret:
         update |= {"endpoint": target.client_endpoint, "logs_in_as_root": bool(target.client_password_key)}
@@ -56,10 +59,10 @@ def utility_pod(
     generation: int,
     credentials: Sequence[Object] = (),
 ) -> Object:
-    """Return the Pod that mounts the failed member's volume on its node, which may be cordoned.
+    """Return the manifest of the Pod that mounts the failed member's volume on its node, which may be cordoned.
 
-    If that volume is left on a dead node, the Pod is on a survivor's, for the snapshot alone.
-    `credentials` are the variables with which `etcdctl` logs in.
+    If that volume is abandoned on a dead node, the Pod runs on a survivor's node and serves only for the snapshot.
+    `credentials` are the environment variables with which `etcdctl` logs in.
     """
     labels = {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
     return {
@@ -85,7 +88,7 @@ def utility_pod(
 
 
 def common_pod_fields(target: ReplacementTarget) -> Object:
-    """Return what the spec of every Pod of ours has, so that it is admitted wherever etcd's pods are."""
+    """Return the spec fields that all our Pods share, so that they are admitted wherever etcd's pods are."""
     context = target.security_contexts.get("pod")
     return {
         **target.pod_fields,
@@ -97,7 +100,7 @@ def common_pod_fields(target: ReplacementTarget) -> Object:
 
 
 def common_container_fields(target: ReplacementTarget, settings: Settings) -> Object:
-    """Return the same for its container, which runs as etcd's user, so that it may read and delete what etcd wrote."""
+    """Return the container fields that all our Pods share. They run as etcd's user, to read and delete its files."""
     context = target.security_contexts.get("container", {})
     if target.image_user and "runAsUser" not in target.security_contexts.get("pod", {}) | context:
         context = context | {"runAsUser": target.image_user}
@@ -110,7 +113,7 @@ def common_container_fields(target: ReplacementTarget, settings: Settings) -> Ob
 
 
 def why_not_ready(pod: Object | None) -> str:
-    """Return what keeps the Pod's container from starting, in Kubernetes' own words, and what helps against it."""
+    """Return Kubernetes' reason why the Pod's container has not started, with a remedy if one is known."""
     status = (pod or {}).get("status") or {}
     statuses = status.get("containerStatuses") or []
     waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
@@ -118,17 +121,19 @@ def why_not_ready(pod: Object | None) -> str:
         scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
         refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
         return ": ".join(refusal[key] for key in ("reason", "message") if refusal.get(key))
-    said = ": ".join(waiting[key] for key in ("reason", "message") if waiting.get(key))
-    if said == "ContainerCreating":
+    reason = ": ".join(waiting[key] for key in ("reason", "message") if waiting.get(key))
+    if reason == "ContainerCreating":
         volumes = (pod or {})["spec"].get("volumes") or []
         secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
         among = f", among them Secret {', '.join(secrets)}" if secrets else ""
-        return f"{said}: it needs its volumes{among}"
-    return f"{said}; {where_to_copy(statuses[0]['image'])}" if "Pull" in waiting.get("reason", "") else said
+        return f"{reason}: the Pod may be waiting for its volumes{among}"
+    return (
+        f"{reason}; {where_to_copy(statuses[0]['image'])}" if "Pull" in waiting.get("reason", "") else reason
+    )
 
 
 def where_to_copy(image: str) -> str:
-    """Say what a cluster needs that cannot reach the image's registry."""
+    """Return the remedy for an admin cluster that cannot reach the image's registry."""
     return (
         f"if the admin cluster cannot reach {image.partition('/')[0]}, copy {image} into a registry that it can reach,"
         " and set REPLACE_ETCD_UTILITY_IMAGE to the copy"
@@ -136,14 +141,14 @@ def where_to_copy(image: str) -> str:
 
 
 def _node_affinity(name: str) -> Object:
-    """Require the node by its name: another node may have the same label `kubernetes.io/hostname`."""
+    """Return an affinity that selects the node by name, since the label `kubernetes.io/hostname` may not be unique."""
     field = {"key": "metadata.name", "operator": "In", "values": [name]}
     terms = {"nodeSelectorTerms": [{"matchFields": [field]}]}
     return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
 def _tolerations(target: ReplacementTarget) -> list[Object]:
-    """Return the vendor's tolerations and those of the failed pod, so that this Pod can run where that one ran."""
+    """Return the vendor's tolerations and the failed pod's, so that the utility Pod can run on the same node."""
     own = [
         _toleration("node.kubernetes.io/not-ready", "NoExecute", 300),
         _toleration("node.kubernetes.io/unreachable", "NoExecute", 300),
@@ -178,7 +183,7 @@ def _volumes(target: ReplacementTarget) -> list[Object]:
 
 
 def certificate_mounts(target: ReplacementTarget, settings: Settings) -> list[Object]:
-    """Return the mounts of etcd's certificates, and of root's if etcd's own pods have none of root."""
+    """Return the mounts for etcd's certificates, and for root's credentials if a separate Secret provides them."""
     mount = {"name": "certificates", "mountPath": settings.certificates_directory}
     documented = [mount] if target.certificates_secret else []
     own = [{"name": name, **volume["mount"]} for name, volume in _certificates(target).items()]
@@ -187,7 +192,7 @@ def certificate_mounts(target: ReplacementTarget, settings: Settings) -> list[Ob
 
 
 def certificate_sources(target: ReplacementTarget) -> list[Object]:
-    """Return the volumes of these mounts."""
+    """Return the volumes for the mounts of `certificate_mounts`."""
     secret = {"secretName": target.certificates_secret, "defaultMode": 420}
     documented = [{"name": "certificates", "secret": secret}] if target.certificates_secret else []
     own = [{"name": name, **volume["source"]} for name, volume in _certificates(target).items()]
@@ -199,7 +204,7 @@ def certificate_sources(target: ReplacementTarget) -> list[Object]:
 
 
 def _certificates(target: ReplacementTarget) -> dict[str, Object]:
-    """Return the volumes of the etcd container with certificates, by their names in the utility Pod."""
+    """Return the etcd container's certificate volumes, keyed by their names in the utility Pod."""
     volumes = enumerate(target.certificate_volumes)
     return {f"certificates-{number}" if number else "certificates": volume for number, volume in volumes}
 

@@ -1,4 +1,4 @@
-"""What is on the failed member's volume, and how much room a wipe leaves: a script that only reads, and its output."""
+"""A read-only script, and its parser, that lists the failed member's volume and the free space after a wipe."""
 
 import re
 from dataclasses import dataclass, field
@@ -63,7 +63,7 @@ _FILE = re.compile(r"(deleted|staying|elsewhere) (\d+)\t(.*)")
 
 @dataclass
 class Files:
-    """The largest files or directories of a kind, each with its bytes, and how many there are."""
+    """One category of files on the volume: the largest entries with their sizes in bytes, and the total count."""
 
     largest: list[tuple[str, int]] = field(default_factory=list)
     count: int = 0
@@ -76,35 +76,35 @@ class Files:
 
 @dataclass(frozen=True)
 class VolumeContents:
-    """Sizes are in bytes. `free_inodes` is None if the file system has no fixed number of inodes."""
+    """The space and the files of a volume. Sizes are in bytes; `free_inodes` is None if inodes are not limited."""
 
     size: int
     free: int
     free_inodes: int | None
     freed: int
-    """By a wipe that deletes the data."""
+    """The bytes that a wipe frees if it deletes the data."""
     freed_inodes: int
     deleted: Files
     """Entries of the data directory that are not etcd's."""
     staying: Files
     """Entries that no wipe deletes."""
     elsewhere: Files
-    """Logs of etcd in other directories, if the data directory has no `member/`."""
+    """WAL directories elsewhere on the volume; searched only if the data directory has no `member/`."""
 
 
 def contents_command(root: str, directory: str, log: str = "") -> list[str]:
-    """Return the command, for a container that has the volume at `root`."""
+    """Return the command that lists the volume, for a container that mounts the volume at `root`."""
     return ["/bin/sh", "-c", CONTENTS, "sh", root, directory, log]
 
 
 def parse_contents(output: str, root: str) -> VolumeContents:
-    """Read the output of the command; `ValueError` if it is incomplete."""
+    """Parse the output of `contents_command`; raise `ValueError` if it is incomplete."""
     files = {kind: Files() for kind in ("deleted", "staying", "elsewhere")}
     numbers: dict[str, list[int]] = {}
     for line in output.split("\n"):
         kind, *words = line.split(" ")
         if found := _FILE.fullmatch(line):
-            name = _harmless(found[3].removeprefix(f"{root}/"))
+            name = _escaped(found[3].removeprefix(f"{root}/"))
             files[kind].largest.append((name, int(found[2]) * 1024))
         elif kind == "count":
             files[words[0]].count = int(words[1])
@@ -120,13 +120,13 @@ def parse_contents(output: str, root: str) -> VolumeContents:
 
 
 def size_in_words(size: int) -> str:
-    """Return a size with the unit that suits it."""
+    """Format a number of bytes in KiB, MiB or GiB."""
     for unit, bytes_of_unit in (("GiB", 2**30), ("MiB", 2**20)):
         if size >= bytes_of_unit:
             return f"{size / bytes_of_unit:.1f} {unit}"
     return f"{size // 1024} KiB"
 
 
-def _harmless(name: str) -> str:
-    """Percent-encode a name: anybody may have chosen it, and it is shown in terminals, Markdown and chat messages."""
+def _escaped(name: str) -> str:
+    """Shorten and percent-encode a file name, which is untrusted and is shown in terminals, Markdown and chats."""
     return quote(name[:LONGEST_NAME], safe="/ +=") + ("..." if len(name) > LONGEST_NAME else "")

@@ -1,9 +1,9 @@
-"""The guarded wipe of etcd's data directory: one script for the activity, for its trial, and for a person. Pure.
+"""The guarded wipe of etcd's data directory: one script for the activity, its trial, and manual use; no I/O.
 
-If a running etcd loses its files, every health check passes until its next restart. So the script checks itself, inside
-the Pod, where no lost connection can separate the check from the deletion: the Pod and the run must be those of the
-order, and nobody may hold the lock of `member/snap/db`. One atomic `mv` takes `member/` away from a starting etcd
-before anything of it is deleted (docs/contract.md, Fencing, 4).
+If a running etcd loses its files, every health check passes until its next restart. So the script makes its own checks
+inside the Pod, where a lost connection cannot separate the check from the deletion: the Pod's UID and the run token
+must match the step input, and no process may hold the lock on `member/snap/db`. One atomic `mv` takes `member/` away
+from a starting etcd before any of its files is deleted (docs/contract.md, Fencing, 4).
 """
 
 import posixpath
@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.pods.utility_pod import DATA, data_directory, log_d
 from replace_etcd.models.plan import ReplacementTarget
 
 OLD_DATA = ".replace-etcd-old-"
-"""With the id of the removed member, the directory of its kept data. No wipe deletes such a directory."""
+"""Followed by the removed member's ID, the name of the directory that keeps its old data. No wipe deletes it."""
 TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
 TOOL_IS_MISSING, NOT_DELETABLE, NOT_FOUND = 3, 26, 27
 REFUSALS = {
@@ -27,7 +27,7 @@ REFUSALS = {
 
 
 class Mode(StrEnum):
-    """What the script does after its guards."""
+    """What the wipe script does after its guards: only test that the files can be deleted, or delete them."""
 
     TRY = "try"
     WIPE = "wipe"
@@ -148,17 +148,17 @@ rm -rf "$1"
 def wipe_command(
     target: ReplacementTarget, mode: Mode, *, uid: str, run: str, token: str, inode: str = ""
 ) -> list[str]:
-    """Return the command for a Pod that mounts the volume. The trial prints the inode of `member/`, if there is one."""
+    """Return the wipe command for a Pod that mounts the volume. `Mode.TRY` prints the inode of `member/`, if any."""
     old = old_data_directory(target) if target.keeps_old_data else ""
     arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
     return ["/bin/sh", "-c", WIPE, "sh", *arguments]
 
 
 def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
-    """Return where the old data is kept, in our Pods or in a container that has the data in `directory`.
+    """Return the directory that keeps the old data, in our Pods or in a container whose data is in `directory`.
 
-    That is beside the data directory, because some images take any file in it for data. Only if the data directory is
-    the root of the volume, it is inside.
+    It is next to the data directory, because some images treat any file in the data directory as existing data. It is
+    inside the data directory only if that is the root of the volume.
     """
     directory = directory or data_directory(target)
     parent = directory if target.data_path == "." else posixpath.dirname(directory)
@@ -166,12 +166,12 @@ def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
 
 
 def old_data_on_volume(target: ReplacementTarget) -> str:
-    """Return the same place for people: a path below the root of the volume, and the claim."""
+    """Describe where the old data is kept, for messages: the path on the volume, and the claim's name."""
     return f"{posixpath.relpath(old_data_directory(target), DATA)} on {target.claim}"
 
 
 def why_not_wiped(answer: CommandResult) -> str:
-    """Return why the script has refused or failed, in the words of the tool that said it."""
+    """Return why the wipe script refused or failed, including its error output."""
     said = "; ".join(answer.stderr.strip().splitlines())[:600]
     printable = "".join(character if character.isprintable() else "?" for character in said)
     if answer.exit_code == TOOL_IS_MISSING:

@@ -1,1 +1,1 @@
-"""Reads a StatefulSet: which product it belongs to, and how its etcd is configured; pure."""
+"""Reads a StatefulSet: which product it belongs to, and how its etcd is configured."""

@@ -1,6 +1,6 @@
-"""The volumes with the files that `etcdctl` needs, as the etcd container mounts them; pure.
+"""Finds the volumes with the TLS files that `etcdctl` needs, as the etcd container mounts them; no I/O.
 
-The utility Pod mounts them at the same paths, so that the files have the same names there.
+The utility Pod mounts these volumes at the same paths, so that the same `etcdctl` options work there.
 """
 
 import posixpath
@@ -16,9 +16,10 @@ MOUNT_FIELDS = ("mountPath", "subPath", "readOnly")
 def certificate_volumes(
     pod: Object, container: Object, access: EtcdctlAccess, others: Iterable[str] = ()
 ) -> list[Object]:
-    """Return each volume that has one of the files, with its mount; a file on any other kind of volume is left out.
+    """Return each Secret, ConfigMap or projected volume that holds one of the files, with its mount.
 
-    The files are those of `etcdctl`, and `others` that the utility Pod is to read.
+    The files are the TLS files of `etcdctl`, and `others` that the utility Pod has to read. Files on other kinds of
+    volume are ignored.
     """
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or []}
     found: dict[str, Object] = {}

@@ -1,8 +1,8 @@
-"""The ConfigMaps from which etcd's container takes options, and the container as they make it start.
+"""Reads the ConfigMaps that configure etcd's container, and resolves the options that the container starts with.
 
-It takes variables by `envFrom` and `configMapKeyRef`, and all its options from a file that `--config-file` names in a
-volume: etcd ignores every other flag and variable then. Options are read from a copy of the container's spec, whose
-`env` has all of them. Such a copy is only for reading: its indices are not those of the template.
+The container takes variables through `envFrom` and `configMapKeyRef`. It may also take all options from a file in a
+volume, named by `--config-file`; etcd then ignores every other flag and variable. `as_started` returns a copy of the
+spec with all of these options in `env`. That copy is only for reading: its indices differ from the template's.
 """
 
 import posixpath
@@ -27,7 +27,7 @@ _NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
 
 @dataclass(frozen=True)
 class Origin:
-    """Where a variable comes from: the pointer to the ConfigMap's name in the template, the name, and the key."""
+    """The source of a variable: the JSON pointer to the ConfigMap's name in the template, that name, and the key."""
 
     pointer: str
     config_map: str
@@ -40,7 +40,10 @@ class Origin:
 
 @dataclass
 class ConfigMaps:
-    """What was read, by name, and why others were not; `first_pod` is the one whose config file stands for all."""
+    """The ConfigMaps that were read, by name, and for the others the reason why they could not be read.
+
+    If each pod has its own config file, the file of `first_pod` represents all of them.
+    """
 
     found: dict[str, Object] = field(default_factory=dict)
     unread: dict[str, str] = field(default_factory=dict)
@@ -48,12 +51,12 @@ class ConfigMaps:
     first_pod: str = ""
 
     def data(self, name: str) -> Mapping[str, str] | None:
-        """Return what is in a ConfigMap; None if it was not read."""
+        """Return the data of a ConfigMap; None if the ConfigMap was not read."""
         found = self.found.get(name)
         return None if found is None else found.get("data") or {}
 
     async def read(self, cluster: AdminCluster, namespace: str, names: Iterable[str]) -> None:
-        """Read those that are not known yet."""
+        """Read the named ConfigMaps, except those that were requested before."""
         for name in names:
             if name in self.found or name in self.unread:
                 continue
@@ -96,7 +99,7 @@ def names_in(spec: Object, container: str, *, volumes: bool = True) -> list[str]
 
 
 def as_started(spec: Object, name: str, config_maps: ConfigMaps, pod: str = "") -> Object:
-    """Return the spec of a template, or of a `pod`, whose container has every known option in its `env`."""
+    """Return a copy of the spec of a template, or of a `pod`, with all known options in the container's `env`."""
     index = container_index(spec, name)
     container = _with_variables(spec["containers"][index], index, config_maps)
     if path := option(container, CONFIG_FILE):
@@ -105,7 +108,11 @@ def as_started(spec: Object, name: str, config_maps: ConfigMaps, pod: str = "") 
 
 
 def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> Object:
-    """`env` overrides `envFrom`, and of that the last source counts; one that was not read may have any variable."""
+    """Return the container with the variables from ConfigMaps resolved into `env`.
+
+    `env` overrides `envFrom`, and a later `envFrom` source overrides an earlier source. A source that was not read
+    could set any variable, so the origin of the variables before it becomes unknown.
+    """
     base = f"/spec/template/spec/containers/{index}"
     variables: dict[str, Object] = {}
     unread = []
@@ -124,7 +131,7 @@ def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> O
     for position, entry in enumerate(container.get("env") or []):
         reference = (entry.get("valueFrom") or {}).get("configMapKeyRef") or {}
         of_key = (config_maps.data(reference.get("name", "")) or {}).get(reference.get("key", ""))
-        variables.pop(entry["name"], None)  # a variable may name only those before it
+        variables.pop(entry["name"], None)  # keep the order: a variable can refer only to earlier variables
         variables[entry["name"]] = entry
         if of_key is not None:
             pointer = f"{base}/env/{position}/valueFrom/configMapKeyRef/name"
@@ -136,7 +143,7 @@ def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> O
 def _with_config_file(
     spec: Object, container: Object, path: str, config_maps: ConfigMaps, pod: str
 ) -> Object:
-    """Replace every option by those of the file; the container stays as it is if that is in no known ConfigMap."""
+    """Replace all options with those of the config file, unless the file is in no ConfigMap that was read."""
     of_pod = pod or config_maps.first_pod
     found = _file(spec, container, expand(path, container, of_pod, ""), of_pod)
     text = (config_maps.data(found.config_map) or {}).get(found.key) if found else None
@@ -148,7 +155,7 @@ def _with_config_file(
         if not entry["name"].startswith("ETCD_") or entry["name"] in ROOT_PASSWORD
     ]
     options = [
-        # What the file says of the first pod, it says of each one in its own file.
+        # Each pod's file is assumed to equal the first pod's, except for the pod's name.
         {
             "name": name,
             "value": value if pod or name == _NAMES_OF_ALL else value.replace(of_pod, "$(HOSTNAME)"),
@@ -183,7 +190,7 @@ def _file(spec: Object, container: Object, path: str, pod: str) -> Origin | None
 
 
 def options_of(text: str) -> dict[str, str]:
-    """Return the options of a config file as variables; none if it is no YAML, with which etcd would not start."""
+    """Return the options of a config file as `ETCD_*` variables; empty if the file is not valid YAML."""
     try:
         found = yaml.safe_load(text)
     except yaml.YAMLError:

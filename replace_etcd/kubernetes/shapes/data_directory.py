@@ -1,4 +1,4 @@
-"""Where etcd's data directory is on the volume of its pod, and its log if that is elsewhere; pure."""
+"""Locates etcd's data directory, and a separate WAL directory, on the volume of its pod; no I/O."""
 
 import posixpath
 
@@ -8,28 +8,29 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_inde
 
 
 class LogElsewhere(NotFound):
-    """The log is not on the claim of the data directory."""
+    """The WAL directory is not on the same claim as the data directory."""
 
 
 def data_path(pod: Object, container_name: str, claim: str) -> str:
     """Return the data directory as a path below the root of the claim's volume, `.` for the root itself.
 
-    `NotFound` if it is not on the claim: the directory will be wiped, and nothing but the failed member's volume may
-    be.
+    Raises `NotFound` if the directory is not on the claim: it will be wiped, and only the failed member's volume may be
+    wiped.
     """
     return _path_on_claim(pod, container_name, claim, "data-dir")
 
 
 def data_directory_in_container(pod: Object, container_name: str) -> str:
-    """Return the data directory as the etcd container sees it; `NotFound` if the pod does not say."""
+    """Return the data directory's path in the etcd container; raise `NotFound` if the spec does not determine it."""
     container = pod["spec"]["containers"][container_index(pod["spec"], container_name)]
     return _absolute(pod, container, data_directory(container), "--data-dir")
 
 
 def log_path(pod: Object, container_name: str, claim: str) -> str:
-    """Return the directory of `--wal-dir` in the same way; empty if it is in the data directory.
+    """Return `--wal-dir` as a path below the root of the claim's volume; empty if it is in the data directory.
 
-    `LogElsewhere` if it is not on the claim: a member does not start with the log of an earlier one.
+    Raises `LogElsewhere` if it is not on the claim: the wipe would miss it, and a new member does not start with the
+    WAL of an earlier member.
     """
     spec = pod["spec"]
     if not option(spec["containers"][container_index(spec, container_name)], "wal-dir"):
@@ -62,10 +63,10 @@ def _path_on_claim(pod: Object, container_name: str, claim: str, name: str) -> s
 
 
 def _absolute(pod: Object, container: Object, value: str | None, name: str) -> str:
-    """Return the directory with its variables expanded; `NotFound` if that leaves any doubt."""
+    """Return the directory with its variables expanded; raise `NotFound` if it is relative or has unknown variables."""
     path = _expanded(pod, container, value or "")
     if not path.startswith("/") or "$" in path:
-        raise NotFound(f"{name} of container {container['name']} is {value!r}, which is no absolute path")
+        raise NotFound(f"{name} of container {container['name']} is {value!r}, which is not an absolute path")
     return posixpath.normpath(path)
 
 

@@ -1,7 +1,7 @@
-"""How `etcdctl` reaches etcd inside of its container: the endpoint, and the files for TLS; pure.
+"""Determines the endpoint and the TLS files with which `etcdctl` reaches etcd inside its container; no I/O.
 
-The settings come first. Everything that they leave open is taken from the container: from the variables `ETCDCTL_*`
-that somebody has set for `etcdctl`, from a probe that runs it, and from etcd's own flags.
+The worker's settings take precedence. Values that they do not set come from the container: from its `ETCDCTL_*`
+variables, from a probe that runs `etcdctl`, and from etcd's own flags.
 """
 
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ OF_ETCD = {"cacert": "trusted-ca-file", "cert": "cert-file", "key": "key-file"}
 OF_PEERS = {name: f"peer-{flag}" for name, flag in OF_ETCD.items()}
 SETTINGS = {"cacert": "ca_file", "cert": "certificate_file", "key": "key_file"}
 VARIABLE = "ETCDCTL_"
-CREDENTIALS = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")  # no option of ours says the same, and they may be needed
+CREDENTIALS = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")  # never unset: they conflict with none of our options
 PASSWORD_FILE = "ETCD_ROOT_PASSWORD_FILE"  # noqa: S105 - the name of a variable
 ROOT_PASSWORD = ("ETCD_ROOT_PASSWORD", PASSWORD_FILE)
 TYPED = ("ENDPOINTS", "CACERT", "CERT", "KEY", "COMMAND_TIMEOUT", "DIAL_TIMEOUT", "WRITE_OUT")
@@ -28,7 +28,7 @@ LOOPBACK = ("127.0.0.1", "localhost", "::1")
 
 
 def documented_access(settings: Settings) -> EtcdctlAccess:
-    """Return the access that the vendor documents, with the settings."""
+    """Return the endpoint and TLS files that the vendor documents, overridden by the worker's settings."""
     files = {
         name: getattr(settings, SETTINGS[name]) or f"{settings.certificates_directory}/{file}"
         for name, file in DOCUMENTED.items()
@@ -37,10 +37,11 @@ def documented_access(settings: Settings) -> EtcdctlAccess:
 
 
 def accesses(container: Object, settings: Settings, namespace: str) -> list[EtcdctlAccess]:
-    """Return every access that the container's spec suggests, the most likely first.
+    """Return the candidates for endpoint and TLS files that the container's spec suggests, the most likely first.
 
-    They differ in the endpoint, because a certificate may name `localhost` or the pod, and not 127.0.0.1; and in the
-    certificate, because etcd's own may be for servers only, while that for peers is for clients, too.
+    There are several endpoints because the server certificate may name `localhost` or the pod, but not 127.0.0.1. There
+    are several certificates because etcd's own may be valid only for servers, while the peer certificate is valid for
+    clients too.
     """
     documented = documented_access(settings)
     names = [each["name"] for each in credentials_of(container)]
@@ -63,11 +64,12 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
 
 
 def without_env(access: EtcdctlAccess, container: Object) -> EtcdctlAccess:
-    """Return the access for an image that has no `env`; what `clear` still names then is in the way of `etcdctl`.
+    """Adapt the access to an image without the `env` program, in which variables cannot be unset.
 
-    An option whose variable says the same need not be typed.
+    An option is omitted if its `ETCDCTL_*` variable already has the same value. The variables that remain in `clear`
+    conflict with our options.
     """
-    # The value is not seen here if it comes from elsewhere (`valueFrom`): it may be any.
+    # A value from `valueFrom` is not known here, so it is treated as different.
     values = {each["name"]: each.get("value") for each in container.get("env") or []}
     typed = {VARIABLE + name: name.lower() for name in TYPED}
     named = [name for name in access.clear if name in values and name in typed]
@@ -92,7 +94,7 @@ def password_file(container: Object) -> str:
 
 
 def _files_of_peers(container: Object, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
-    """Return the certificate for peers where etcd's own is used and one CA signs both: it may be a client's, too."""
+    """Return the peer certificate as a second candidate, if etcd's server certificate is the first and has its CA."""
     of_etcd, of_peers = (
         {
             name: expand(option(container, flag) or "", container, POD, namespace)
@@ -106,7 +108,7 @@ def _files_of_peers(container: Object, own: dict[str, str], namespace: str) -> l
 
 
 def _files(container: Object, settings: Settings, namespace: str) -> dict[str, str]:
-    """Return the files from the first source that has a certificate and its key, and the first that has a CA."""
+    """Return the certificate and key from the first source that has both, and the CA from the first that has a CA."""
     sources = [
         {
             name: expand(value, container, POD, namespace)
@@ -142,16 +144,15 @@ def _probes(container: Object) -> list[Object]:
 
 
 def _endpoints(container: Object, namespace: str) -> Iterator[str]:
-    """Yield the URLs of the container's own member: those that it listens on, then those that it advertises."""
+    """Yield the client URLs of the container's member: first the listen URLs, then the advertised URLs."""
     listens = _urls(container, "listen-client-urls", namespace)
     for host in LOOPBACK[:2]:
         for url in listens:
             parts = urlsplit(url)
             if parts.hostname in (*UNSPECIFIED, *LOOPBACK):
                 yield f"{parts.scheme}://{host}:{parts.port or 2379}"
-    if option(
-        container, "listen-client-urls"
-    ):  # a name without the pod's may be that of all members together
+    if option(container, "listen-client-urls"):
+        # A URL without the pod's name may be a Service for all members.
         yield from (url for url in _urls(container, "advertise-client-urls", namespace) if POD in url)
 
 
@@ -170,7 +171,7 @@ def _urls(container: Object, name: str, namespace: str) -> list[str]:
 
 
 def _variables(container: Object) -> list[str]:
-    """Return the variables to clear; what comes from a ConfigMap or a Secret as a whole is not seen here."""
+    """Return the `ETCDCTL_*` variables to unset; with `envFrom`, all that could conflict with our options."""
     named = [each["name"] for each in container.get("env") or [] if each["name"].startswith(VARIABLE)]
     if container.get("envFrom"):
         named += [VARIABLE + name for name in TYPED]

@@ -1,8 +1,8 @@
-"""The flag `--initial-cluster-state` in a ConfigMap, which is edited in a copy; pure.
+"""Finds `--initial-cluster-state` in a ConfigMap, and edits it in a copy of the ConfigMap; no I/O.
 
-The ConfigMap itself never changes: a survivor that restarts reads it, and so may others. The template names it by a
-string, and that is what the edit replaces, by the name of a copy with `existing`. So each pod says in its own spec
-which of the two it started with.
+The original ConfigMap never changes: a survivor reads it when it restarts, and so may other pods. Instead, the
+replacement changes the ConfigMap's name in the pod template to the name of a copy that has `existing`. So the spec of
+each pod shows which of the two ConfigMaps the pod started with.
 """
 
 import re
@@ -32,7 +32,7 @@ _STATES = ("new", "existing")
 
 
 class WrongConfigMap(NotFound):
-    """A ConfigMap has to be corrected first; `config_map` is its name."""
+    """A ConfigMap has to be corrected before the replacement can start; `config_map` is its name."""
 
     def __init__(self, message: str, config_map: str) -> None:
         super().__init__(message)
@@ -43,28 +43,28 @@ _IN_FILE = re.compile(r"""(?<![\w-])(initial-cluster-state["']?\s*:\s*["']?)new(
 
 
 def copy_name(settings: Settings) -> str:
-    """Return the name of the copy: one for each user cluster, as the record, so that rights can name it."""
+    """Return the name of the ConfigMap's copy. Like the record's name it is fixed, so that RBAC rules can list it."""
     return f"{settings.record}-options"
 
 
 def is_in_config_map(flag: FlagPlace) -> bool:
-    """Whether the text of the flag in the template is the name of a ConfigMap."""
+    """Whether `--initial-cluster-state` comes from a ConfigMap, whose name is then what the replacement edits."""
     return bool(flag.config_map_key)
 
 
 def needs_copy(target: ReplacementTarget) -> bool:
-    """Whether the replacement edits a ConfigMap, and so needs its copy."""
+    """Whether the replacement needs a copy of a ConfigMap to set the initial cluster state to `existing`."""
     return is_in_config_map(target.flag) and target.flag.original != target.flag.existing
 
 
 def copied_from(config_map: Object | None) -> str:
-    """Return the name of the ConfigMap of which this one is a copy of ours; empty if it is none."""
+    """Return the name of the original if this ConfigMap is a copy that a replacement made; otherwise empty."""
     annotations = ((config_map or {}).get("metadata") or {}).get("annotations") or {}
     return str(annotations.get(COPY_OF, ""))
 
 
 def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, copy: str) -> FlagPlace:
-    """Return the place of the flag, in the template or in a ConfigMap that it names."""
+    """Return where `--initial-cluster-state` is set: in the pod template, or in a ConfigMap that the template uses."""
     started = as_started(spec, container, config_maps)
     part = started["containers"][container_index(started, container)]
     entry: Object = next((each for each in part["env"] if each["name"] == VARIABLE), {})
@@ -116,7 +116,7 @@ def _place(origin: Origin, config_maps: ConfigMaps, existing: str) -> FlagPlace:
 
 
 def flag_in_config_map_of(pod: Object, container: str, flag: FlagPlace) -> str | None:
-    """Return which of the two ConfigMaps a pod has started with; no other pod names the copy."""
+    """Return the name of the ConfigMap that a pod started with: the copy, the original, or None for neither."""
     try:
         names = names_in(pod["spec"], container)
     except NotFound:
@@ -125,7 +125,7 @@ def flag_in_config_map_of(pod: Object, container: str, flag: FlagPlace) -> str |
 
 
 def with_existing(data: dict[str, str], flag: FlagPlace) -> dict[str, str]:
-    """Return the data of a ConfigMap with `existing`."""
+    """Return the data of a ConfigMap with the initial cluster state set to `existing`."""
     return {
         key: "existing" if key == flag.config_map_key and text in _STATES else _file_with_existing(text)
         for key, text in data.items()
@@ -133,5 +133,5 @@ def with_existing(data: dict[str, str], flag: FlagPlace) -> dict[str, str]:
 
 
 def _file_with_existing(text: str) -> str:
-    """Edit a config file; where each pod has its own, all of them are in the ConfigMap."""
+    """Change `initial-cluster-state` in the text of a config file from `new` to `existing`."""
     return _IN_FILE.sub(r"\1existing", text)

@@ -1,10 +1,10 @@
-"""The flag `--initial-cluster-state` in a pod template; pure.
+"""Finds the flag `--initial-cluster-state`, and other options of etcd, in a pod template; no I/O.
 
-It may be in `args` or `command`, as one token or two, inside a shell script, in the variable
-`ETCD_INITIAL_CLUSTER_STATE` of the container or the script, or in a variable that the command line names. etcd does not
-start with a flag and its variable (`replace_etcd.preflight.stateful_set.etcd_start`), and reads neither with `--config-file`. Unless
-there is exactly one such place, the template is refused: after an edit that etcd does not read, the new member would
-start with `new`.
+The flag may be in `args` or `command`, as one token or two, inside a shell script, in the variable
+`ETCD_INITIAL_CLUSTER_STATE` of the container or the script, or in a variable that the command line refers to. etcd does
+not start if both a flag and its variable are set (`replace_etcd.preflight.stateful_set.etcd_start`), and ignores both
+with `--config-file`. The template is refused unless the flag is in exactly one place: after an edit that etcd ignores,
+the new member would start with `new`.
 """
 
 import copy
@@ -45,7 +45,7 @@ def container_index(pod_spec: Object, name: str) -> int:
 
 
 def etcd_container(pod_spec: Object, preferred: str) -> str:
-    """Return the preferred container if there is one, otherwise the only one with the flag."""
+    """Return the name of etcd's container: `preferred` if it exists, else the only container with the flag."""
     names = [container["name"] for container in pod_spec["containers"]]
     if preferred in names:
         return preferred
@@ -64,7 +64,7 @@ def _has_flag(container: Object) -> bool:
 
 
 def find_flag(template_spec: Object, container: str) -> FlagPlace:
-    """Return the flag's JSON pointer below the StatefulSet, with its text now and with `existing`."""
+    """Locate `--initial-cluster-state`: its JSON pointer in the StatefulSet, its text, and the edited text."""
     index = container_index(template_spec, container)
     part = template_spec["containers"][index]
     if file := option(part, "config-file"):
@@ -84,9 +84,10 @@ def find_flag(template_spec: Object, container: str) -> FlagPlace:
 
 
 def nothing_to_edit(template_spec: Object, container: str) -> FlagPlace:
-    """Return what stands for the flag where the image decides how etcd starts: the name of its container.
+    """Return a placeholder for the flag, for images that choose the initial cluster state themselves.
 
-    Each edit of it changes nothing, as with a flag that is `existing` anyway.
+    The placeholder points to the container's name and has the same text before and after, so editing it changes
+    nothing.
     """
     pointer = f"/spec/template/spec/containers/{container_index(template_spec, container)}/name"
     return FlagPlace(pointer=pointer, original=container, existing=container)
@@ -146,7 +147,7 @@ def _in_variable(container: Object, base: str, name: str) -> list[FlagPlace]:
 
 
 def _not_searched(container: Object) -> str:
-    """Name variables from other sources, which an edit of the template does not change."""
+    """Return the part of a message that lists the variables and sources defined outside the pod template."""
     others = [
         v["name"] for v in container.get("env") or [] if "configMapKeyRef" in (v.get("valueFrom") or {})
     ]
@@ -168,12 +169,12 @@ def read_pointer(document: Any, pointer: str) -> Any:
 
 
 def in_pod(flag: FlagPlace) -> str:
-    """Return the same place in a pod, which has no template around its spec."""
+    """Return the flag's JSON pointer in a pod instead of in the StatefulSet."""
     return flag.path.removeprefix("/spec/template")
 
 
 def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
-    """Return a hash of the pod template that does not change with the flag."""
+    """Return a hash of the pod template that ignores the value of `--initial-cluster-state`."""
     if read_pointer(stateful_set, flag.path) is None:
         return "the flag is at another place"
     template: Object = copy.deepcopy({"spec": {"template": stateful_set["spec"]["template"]}})
@@ -184,7 +185,7 @@ def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
 
 
 def flag_text_in(pod: Object, container: str) -> str:
-    """Return the text of the flag in a pod; empty if it has none."""
+    """Return the text that sets `--initial-cluster-state` in a pod; empty if there is none."""
     try:
         return find_flag(pod["spec"], container).original
     except (NotFound, KeyError):

@@ -1,4 +1,4 @@
-"""What the probes of the etcd container do to a member that still receives its snapshot; pure."""
+"""Finds probes that would restart a new member while it is still receiving its snapshot; no I/O."""
 
 from replace_etcd.cluster import Object
 
@@ -7,9 +7,9 @@ LOCAL = "serializable=true"
 
 
 def fatal_probe(container: Object) -> str | None:
-    """Return the probe that restarts a member that is not in sync yet; None if none does.
+    """Return the name of the probe that would restart a member that has not caught up yet; None if there is none.
 
-    Liveness counts only once the startup probe has succeeded, and that cannot succeed earlier if it asks the same.
+    The startup probe is checked first, because the liveness probe runs only after the startup probe has succeeded.
     """
     for name in ("startupProbe", "livenessProbe"):
         if needs_sync(container.get(name)):
@@ -18,7 +18,7 @@ def fatal_probe(container: Object) -> str | None:
 
 
 def needs_sync(probe: Object | None) -> bool:
-    """Whether a member answers the probe only when it has a leader and has applied what the others have."""
+    """Whether the probe succeeds only once the member has a leader and has caught up with the other members."""
     if probe is None:
         return False
     path = str((probe.get("httpGet") or {}).get("path", ""))
@@ -27,14 +27,14 @@ def needs_sync(probe: Object | None) -> bool:
 
 
 def seconds_of(probe: Object) -> int:
-    """Return how long a container may be silent after its start, with the defaults of Kubernetes."""
+    """Return for how many seconds after its start a container may fail the probe, using Kubernetes' defaults."""
     period, failures = probe.get("periodSeconds", 10), probe.get("failureThreshold", 3)
     return int(probe.get("initialDelaySeconds", 0) + period * failures)
 
 
 def described(container: Object, name: str) -> str:
-    """Describe a probe, for people."""
+    """Describe a probe and its time limit, for a message."""
     probe = container[name]
     http = probe.get("httpGet")
     asks = f"GET :{http['port']}{http.get('path', '/')}" if http else "etcdctl endpoint health"
-    return f"{name} ({asks}) ends a member that is not in sync after {seconds_of(probe)} s"
+    return f"{name} ({asks}) restarts a member that is not in sync after {seconds_of(probe)} s"

@@ -1,8 +1,8 @@
-"""Whether an upgrade or a change of a user cluster is under way, by the conditions of its object; pure.
+"""Detects an upgrade or another change of a user cluster from the conditions of its OnPremUserCluster; no I/O.
 
-Its controllers rewrite the StatefulSet during an upgrade, and their conditions are not documented field by field. So
-several signs count, each named in the evidence: kstatus' convention (`Reconciling` is true), a `Ready` that is false
-for such a reason, and a generation that the controller has not observed
+The user cluster's controllers rewrite the StatefulSet during an upgrade, and their conditions are not fully documented.
+So several signs count, and the evidence names each: the kstatus convention (`Reconciling` is true), `Ready` being false
+for a reason such as an upgrade, and a generation that the controller has not observed
 (https://github.com/kubernetes-sigs/cli-utils/blob/master/pkg/kstatus/README.md).
 """
 
@@ -11,7 +11,7 @@ from typing import Any
 
 from replace_etcd.cluster import Object
 
-# Condition types that mean "under way" while true, and reasons that mean so while `Ready` is false.
+# Words that indicate a change in progress, in the type of a true condition or in the reason of a false `Ready`.
 WORK = re.compile(
     r"(reconcil|upgrad|updat|progress|creat|delet|terminat|provision|install|migrat|resiz|rotat|rolling)",
     re.IGNORECASE,
@@ -32,7 +32,7 @@ def work_under_way(owner: Object) -> list[str]:
 
 
 def unclear_conditions(owner: Object) -> list[str]:
-    """Return conditions that do not say whether work is under way: unknown, or not ready for another reason."""
+    """Return the conditions that neither show nor rule out a change: Unknown, or not Ready for another reason."""
     conditions = _conditions(owner)
     if not conditions:
         return ["it reports no conditions"]

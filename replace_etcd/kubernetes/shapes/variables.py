@@ -1,4 +1,4 @@
-"""Where the variables of a container are set: in the pod template, or in the ConfigMaps that it names; pure."""
+"""Where the variables of a container are set: in the pod template, or in the ConfigMaps that it names; no I/O."""
 
 from dataclasses import dataclass, field
 
