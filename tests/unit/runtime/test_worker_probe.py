@@ -1,6 +1,7 @@
-"""The worker's probes: whether the API server and Temporal answered lately, and if not, why."""
+"""The worker's probes report whether the API server and Temporal responded recently, and if not, why."""
 
 import asyncio
+import socket
 
 import aiohttp
 import pytest
@@ -11,19 +12,21 @@ from replace_etcd.errors import ReplacementError, Unauthenticated
 from replace_etcd.runtime.worker_probe import WorkerProbe
 
 
-class Part:
+class FakeDependency:
+    """A readiness check that counts its calls, and raises `problem` if that is set."""
+
     def __init__(self) -> None:
-        self.asked = 0
+        self.calls = 0
         self.problem: Exception | None = None
 
     async def __call__(self) -> None:
-        self.asked += 1
+        self.calls += 1
         if self.problem:
             raise self.problem
 
 
-async def test_it_says_what_does_not_answer_and_asks_seldom() -> None:
-    cluster, temporal, now = Part(), Part(), [0.0]
+async def test_readyz_reports_failing_dependencies_and_caches_its_checks() -> None:
+    cluster, temporal, now = FakeDependency(), FakeDependency(), [0.0]
     probe = WorkerProbe({"api_server": cluster, "temporal": temporal}, lambda: now[0])
     with reserve_port() as reserved:
         address = f"{LOOPBACK}:{reserved.getsockname()[1]}"
@@ -38,10 +41,10 @@ async def test_it_says_what_does_not_answer_and_asks_seldom() -> None:
         temporal.problem = RPCError("unavailable", RPCStatusCode.UNAVAILABLE, b"")
         assert (await ready())[0] == 200
         now[0] = 10.0
-        said = {"api_server": "401 Unauthorized: its token has expired", "temporal": "unavailable"}
+        problems = {"api_server": "401 Unauthorized: its token has expired", "temporal": "unavailable"}
         answers = await asyncio.gather(ready(), ready())
-        assert answers == [(503, {"ready": False, **said})] * 2
-        assert (cluster.asked, temporal.asked) == (2, 2)
+        assert answers == [(503, {"ready": False, **problems})] * 2
+        assert (cluster.calls, temporal.calls) == (2, 2)
         async with client.get("/healthz") as answer:
             assert answer.status == 200
         with pytest.raises(ReplacementError, match=f"REPLACE_ETCD_PROBE_ADDRESS={address} cannot be used"):
@@ -49,6 +52,10 @@ async def test_it_says_what_does_not_answer_and_asks_seldom() -> None:
                 pass
 
 
-async def test_without_an_address_nothing_is_served() -> None:
+async def test_without_an_address_nothing_is_served(monkeypatch: pytest.MonkeyPatch) -> None:
+    listening: list[object] = []
+    monkeypatch.setattr(socket.socket, "listen", lambda self, *_: listening.append(self.getsockname()))
     async with WorkerProbe({}).serving(None):
-        pass
+        assert listening == []
+    async with WorkerProbe({}).serving(f"{LOOPBACK}:0"):  # shows that a listening socket would be noticed
+        assert len(listening) == 1
