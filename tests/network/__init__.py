@@ -1,1 +1,1 @@
-"""Nothing that the demo and the tests start may contact anything beyond this machine."""
+"""Checks that no process started by the demo or the tests contacts another machine."""

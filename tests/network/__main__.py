@@ -1,6 +1,6 @@
-"""Runs a command, and fails if anything that it starts looks up or contacts anything beyond this machine.
+"""Runs a command, and fails if any of its processes resolves an external name or contacts another machine.
 
-CI runs all tests so: `python -m tests.network pytest ...`.
+CI runs all tests this way: `python -m tests.network pytest ...`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.network.watched import watching
 
 
 def main(*command: str) -> int:
-    """The command's exit code; 1 where it was a good one and something tried to leave."""
+    """Return the command's exit code, or 1 if the command succeeded but attempted an external connection."""
     with tempfile.TemporaryDirectory() as folder:
         report = Path(folder) / "report.json"
         code = subprocess.run([*asyncio.run(watching(report)), *command], check=False).returncode

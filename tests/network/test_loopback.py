@@ -1,4 +1,4 @@
-"""The watch over the tests' own processes. Events are announced here, and no call is made."""
+"""The audit hook that blocks external connections from test processes. The tests only raise audit events."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from tests.support import loopback
 
-ONE_THAT_SWALLOWS_IT = """
+SWALLOWING_TEST = """
 import contextlib, sys
 
 def test_it():
@@ -36,10 +36,10 @@ def test_another():
         ("socket.gethostbyaddr", ("192.0.2.1",)),
     ],
 )
-def test_what_leaves_the_machine_is_refused(event: str, arguments: tuple[object, ...]) -> None:
+def test_external_connections_and_lookups_are_refused(event: str, arguments: tuple[object, ...]) -> None:
     with pytest.raises(AssertionError, match=f"{event} leaves this machine"):
         sys.audit(event, *arguments)
-    loopback.refused.clear()  # this test is not to fail for it
+    loopback.refused.clear()  # the refusal was expected, so it must not fail this test
 
 
 @pytest.mark.parametrize(
@@ -52,16 +52,16 @@ def test_what_leaves_the_machine_is_refused(event: str, arguments: tuple[object,
         ("socket.connect", (None, (0, 0))),  # netlink
         ("socket.sendmsg", (None, None)),
         ("socket.getaddrinfo", (None, 443, 0, 0, 0)),
-        ("socket.getaddrinfo", ("192.0.2.1", 443, 0, 0, 0)),  # in digits: nobody is asked
+        ("socket.getaddrinfo", ("192.0.2.1", 443, 0, 0, 0)),  # a numeric address needs no DNS query
     ],
 )
-def test_what_stays_is_allowed(event: str, arguments: tuple[object, ...]) -> None:
+def test_local_connections_are_allowed(event: str, arguments: tuple[object, ...]) -> None:
     sys.audit(event, *arguments)
 
 
-def test_a_test_that_swallows_the_refusal_fails_all_the_same(tmp_path: Path) -> None:
+def test_a_test_that_swallows_the_refusal_still_fails(tmp_path: Path) -> None:
     file = tmp_path / "test_swallowing.py"
-    file.write_text(ONE_THAT_SWALLOWS_IT)
+    file.write_text(SWALLOWING_TEST)
     own = ("--rootdir", tmp_path, "-c", "/dev/null", "-p", "no:cacheprovider", "-p", "tests.support.loopback")
     run = subprocess.run(
         [sys.executable, "-m", "pytest", *own, file],

@@ -1,4 +1,4 @@
-"""What tries to leave this machine is seen: CI runs all tests under this watch, with all that they start."""
+"""The network monitor, under which CI runs all tests, detects attempts to contact other machines."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import pytest
 from lab.nodes.network import GATEWAY
 from tests.network.watched import attempts
 
-# The gateway is a host of the watch's own.
-ASK = f"""
+# The gateway belongs to the monitor's own network namespace.
+CONNECTING_SCRIPT = f"""
 import contextlib, socket
 with contextlib.suppress(OSError):
     socket.create_connection(("{GATEWAY}", 9))
@@ -22,8 +22,8 @@ with contextlib.suppress(OSError):
 
 
 @pytest.mark.needs("namespaces")
-async def test_what_tries_to_leave_is_seen_and_named() -> None:
-    assert await attempts(sys.executable, "-c", ASK) == [
+async def test_external_connections_and_dns_queries_are_reported() -> None:
+    assert await attempts(sys.executable, "-c", CONNECTING_SCRIPT) == [
         f"TCP to {GATEWAY} port 9",
         "DNS query for outside.example",
     ]

@@ -1,9 +1,9 @@
-"""Runs a command where every address beyond its own loopback leads to us, and reports which it tried.
+"""Runs a command in an isolated network, and reports the non-loopback addresses that it tried to reach.
 
-This module is also the program that does so, started in namespaces of its own: `attempts` starts it there. The command
-gets a network namespace like a pod's of the lab. Its gateway, which is also its name server, is this program's own
-namespace, whose kernel takes every address for its own and refuses the contact at once. Nothing else is connected.
-The command has no IPv6 beyond its loopback.
+This module is also the monitor program, which `attempts` starts in namespaces of its own. The command gets a network
+namespace like that of a pod in the lab. Its gateway and name server is the monitor's namespace, where the kernel treats
+every address as local and refuses each connection at once. Nothing else is connected. The command has no IPv6 beyond
+its loopback.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from lab.nodes.network import BRIDGE, GATEWAY, PodNetwork
 from lab.runner import isolation
 
 EVERY_ADDRESS_IS_OURS = ("route", "replace", "local", "default", "dev", "lo", "table", "main")
-# The host's resolver and its name cache listen on unix sockets, which a network namespace does not keep away.
+# The host's resolver and its name cache listen on Unix sockets, which a network namespace does not isolate.
 FILES = {
     "/etc/resolv.conf": f"nameserver {GATEWAY}\n",
     "/etc/nsswitch.conf": "hosts: files dns\n",
@@ -39,12 +39,12 @@ LARGEST = 65_535
 
 
 async def watching(report: Path) -> list[str]:
-    """Return the words before a command that is to be watched."""
+    """Return the prefix that runs a command under the monitor, which writes its findings to `report`."""
     return [*await isolation(), sys.executable, "-m", "tests.network.watched", str(report)]
 
 
 async def attempts(*command: str) -> list[str]:
-    """Run it to its end, which has to be a good one, and return what it tried to reach."""
+    """Run a command, which must succeed, and return the external destinations that it tried to reach."""
     with tempfile.TemporaryDirectory() as folder:
         report = Path(folder) / "report.json"
         process = await asyncio.create_subprocess_exec(
@@ -65,7 +65,7 @@ async def attempts(*command: str) -> list[str]:
 
 
 def main(report: str, *command: str) -> int:
-    """Run the command and write the report; the command's exit code."""
+    """Run the command, write the report, and return the command's exit code."""
     with (
         tempfile.TemporaryDirectory() as folder,
         socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0) as tap,
@@ -89,7 +89,7 @@ async def _run(command: tuple[str, ...], tap: socket.socket) -> int:
 
 
 def _run_as_init(*command: str) -> int:
-    """Run it to its end, and take leave of every process that has lost its parent: they are ours in this namespace."""
+    """Run the command to completion, and reap orphaned processes, since this process is PID 1 of the namespace."""
     process = subprocess.Popen(command)
     while True:
         pid, status = os.wait()
@@ -99,7 +99,7 @@ def _run_as_init(*command: str) -> int:
 
 
 def _replace_files(folder: Path) -> None:
-    """In this mount namespace only."""
+    """Bind-mount the resolver configuration of `FILES`, in this mount namespace only."""
     for path, text in FILES.items():
         if os.path.exists(path):
             file = folder / Path(path).name
@@ -108,19 +108,19 @@ def _replace_files(folder: Path) -> None:
 
 
 def _received(tap: socket.socket) -> list[str]:
-    """What came from the command, each destination once."""
+    """Return the distinct destinations of the packets that the command sent."""
     found: dict[str, None] = {}
     tap.setblocking(False)
     with suppress(BlockingIOError):
         while True:
             packet, (_, _, kind, *_) = tap.recvfrom(LARGEST)
-            if kind != socket.PACKET_OUTGOING:  # those are our refusals
+            if kind != socket.PACKET_OUTGOING:  # outgoing packets are our own refusals
                 found[_described(packet)] = None
     return list(found)
 
 
 def _described(packet: bytes) -> str:
-    """An IPv4 packet's destination and, of a DNS query, the name asked for."""
+    """Describe an IPv4 packet: its destination or, for a DNS query, the requested name."""
     protocol, address, payload = packet[9], IPv4Address(packet[16:20]), packet[(packet[0] & 15) * 4 :]
     if protocol not in PROTOCOLS:
         return f"IP protocol {protocol} to {address}"

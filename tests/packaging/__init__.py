@@ -1,1 +1,1 @@
-"""What is built of this project, and how it is installed."""
+"""Tests of the built wheel, the deployment manifests and the installation instructions."""

@@ -30,12 +30,12 @@ SOURCES = (*PRODUCT, "lab", "README.md", "pyproject.toml")
 LAB = "replace_etcd/extras/lab"
 COMPILED = "__pycache__"
 WHERE = "from importlib.util import find_spec; print(find_spec('worker').origin)"
-# A commit of one's own needs no settings of whoever runs this.
+# The commit must not depend on the user's git configuration.
 COMMIT = ("-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "--quiet", "--message", "x")
 
 
 def run(*command: str | Path, folder: Path, **environment: str) -> str:
-    """Run a command, which has to succeed, with no import path and no settings of ours."""
+    """Run a command, which must succeed, without inheriting PYTHONPATH or any REPLACE_ETCD_* variable."""
     ours = ("PYTHONPATH", "REPLACE_ETCD_")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
     done = subprocess.run(
@@ -52,12 +52,12 @@ def wheel_of(source: Path, folder: Path) -> Path:
 
 
 def files_of(name: str) -> set[str]:
-    """A file or a folder of the checkout."""
+    """Return the paths of the files in a file or folder of the checkout, without bytecode."""
     found = [ROOT / name, *(ROOT / name).rglob("*")]
     return {str(file.relative_to(ROOT)) for file in found if file.is_file() and COMPILED not in file.parts}
 
 
-def test_the_wheel_holds_the_product_and_the_lab_apart_from_it(tmp_path: Path) -> None:
+def test_the_wheel_contains_the_product_and_the_lab_as_an_extra(tmp_path: Path) -> None:
     with ZipFile(wheel_of(ROOT, tmp_path)) as wheel:
         held = {name for name in wheel.namelist() if ".dist-info/" not in name}
     product = set().union(*map(files_of, PRODUCT))
@@ -75,7 +75,7 @@ def test_without_the_extra_the_lab_says_what_to_install(
 
 
 def repository(folder: Path) -> Path:
-    """A git repository with the checkout as it is now, also where that is none."""
+    """Create a git repository with the current sources; this also works if the checkout is not a repository."""
     for name in SOURCES:
         copy = shutil.copytree if (ROOT / name).is_dir() else shutil.copy
         copy(ROOT / name, folder / name)
@@ -85,7 +85,7 @@ def repository(folder: Path) -> Path:
 
 
 def installed(requirement: str, folder: Path) -> Path:
-    """A new virtual environment with it; its dependencies are those of this one, and nothing is downloaded."""
+    """Install the requirement in a new virtual environment, offline, with the current environment's dependencies."""
     venv.create(folder, symlinks=True)
     packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(folder)}))
     dependencies = folder / "dependencies"
@@ -101,8 +101,8 @@ def installed(requirement: str, folder: Path) -> Path:
 
 
 @pytest.fixture(scope="module")
-def ways(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with a virtual environment for each way to install it."""
+def installations(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder with one virtual environment for each installation method."""
     folder = tmp_path_factory.mktemp("ways")
     source, elsewhere = folder / "source", folder / "elsewhere"
     source.mkdir()
@@ -113,28 +113,30 @@ def ways(tmp_path_factory: pytest.TempPathFactory) -> Path:
         "egg": f"{git}#egg=replace-etcd",
         "git": f"replace-etcd[api,lab] @ {git}",
     }
-    for way, requirement in requirements.items():
-        packages = installed(requirement, folder / way)
-        found = run(folder / way / "bin" / "python", "-c", WHERE, folder=elsewhere)
+    for method, requirement in requirements.items():
+        packages = installed(requirement, folder / method)
+        found = run(folder / method / "bin" / "python", "-c", WHERE, folder=elsewhere)
         assert found.strip() == str(packages / "worker.py")
     return folder
 
 
 @pytest.mark.needs("git", "namespaces", "minutes")
-def test_installed_from_git_it_replaces_a_member_outside_the_checkout(ways: Path, tmp_path: Path) -> None:
+def test_an_installation_from_git_replaces_a_member_outside_the_checkout(
+    installations: Path, tmp_path: Path
+) -> None:
     programs = os.pathsep.join((os.environ["PATH"], str(Path(sys.executable).parent)))  # Temporal's CLI
-    script, report = ways / "git" / "bin" / "replace-etcd", tmp_path / "report.json"
-    said = run(script, "demo", "--json", report, folder=tmp_path, PATH=programs)
-    assert "Replaced; no write lost" in said
-    assert "Web UI: http://127.0.0.1:" in said
+    script, report = installations / "git" / "bin" / "replace-etcd", tmp_path / "report.json"
+    output = run(script, "demo", "--json", report, folder=tmp_path, PATH=programs)
+    assert "Replaced; no write lost" in output
+    assert "Web UI: http://127.0.0.1:" in output
     holds(json.loads(report.read_text()))
 
 
 @pytest.mark.needs("git", "namespaces", "time")
-async def test_installed_in_another_way_it_plans_a_replacement_outside_the_checkout(
-    ways: Path, tmp_path: Path
+async def test_installations_from_a_wheel_and_an_egg_url_plan_a_replacement(
+    installations: Path, tmp_path: Path
 ) -> None:
-    """Worker and command line are those of the same installation."""
+    """The worker and the command line come from the same installation."""
     async with running_temporal(tmp_path) as temporal, running_lab(LabOptions()) as lab:
         await lab.destroy("kube-etcd-1", "corrupt-wal")
         settings = {
@@ -143,10 +145,10 @@ async def test_installed_in_another_way_it_plans_a_replacement_outside_the_check
             "REPLACE_ETCD_FAILURE_PROBE_SECONDS": "0",
             "TEMPORAL_ADDRESS": temporal.address,
         }
-        for way in ("file", "egg"):
-            programs = ways / way / "bin"
+        for method in ("file", "egg"):
+            programs = installations / method / "bin"
             command = (programs / "python", "-m", "worker")
-            worker = Component(f"worker-{way}", command, directory=tmp_path, environment=settings)
+            worker = Component(f"worker-{method}", command, directory=tmp_path, environment=settings)
             await worker.start()
             try:
                 plan = (programs / "replace-etcd", "plan", "--user-cluster", NAMESPACE, "--json")

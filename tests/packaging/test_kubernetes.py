@@ -1,4 +1,4 @@
-"""What docs/install.md tells to type for Kubernetes, typed at a real API server; there are no nodes for the Pods."""
+"""Runs the Kubernetes commands of docs/install.md against a real API server, which has no nodes to run Pods."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def deployment_of(file: str) -> Json:
 
 
 def pod_of(file: str) -> Json:
-    """The spec of its Pods."""
+    """The pod spec of the Deployment in a file."""
     spec: Json = deployment_of(file)["template"]["spec"]
     return spec
 
@@ -71,7 +71,7 @@ def test_the_image_and_the_chart_are_of_this_release() -> None:
     assert images == {f"replace-etcd:{release}"}
 
 
-def test_a_worker_may_take_longer_to_stop_than_its_steps() -> None:
+def test_the_termination_grace_period_exceeds_the_worker_s_shutdown_time() -> None:
     grace = pod_of("worker.yaml")["terminationGracePeriodSeconds"]
     assert grace > Settings().graceful_shutdown_seconds + HEARTBEAT.total_seconds()
 
@@ -116,7 +116,7 @@ def test_the_chart_follows_its_values() -> None:
     assert {"name": "snapshots", "persistentVolumeClaim": {"claimName": "kept"}} in volumes
 
 
-class AdminCluster:
+class AdminShell:
     """A shell in a copy of `deploy`, for an API server that knows the namespaces of two user clusters."""
 
     def __init__(self, directory: Path, kubeconfig: Path) -> None:
@@ -128,7 +128,7 @@ class AdminCluster:
             self.run(f"kubectl create namespace {name}; kubectl create namespace {name}-gke-onprem-mgmt")
 
     def run(self, script: str, feed: str = "") -> str:
-        """Run a script of bash; its first error ends it."""
+        """Run a bash script that stops at its first error, and return its output."""
         command = ["bash", "-euo", "pipefail", "-c", script]
         done = subprocess.run(
             command,
@@ -149,18 +149,18 @@ class AdminCluster:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[AdminCluster]:
+def cluster(tmp_path: Path) -> Iterator[AdminShell]:
     with run_control_plane("real", tmp_path / "control-plane", AdminPki(tmp_path)) as control_plane:
-        yield AdminCluster(tmp_path, control_plane.kubeconfig)
+        yield AdminShell(tmp_path, control_plane.kubeconfig)
 
 
 def commands_of(way: str) -> list[str]:
-    """The blocks of a section of the page."""
+    """The code blocks in a section of docs/install.md."""
     return re.findall(r"^```\n(.*?)^```$", section(page("install"), way), re.MULTILINE | re.DOTALL)
 
 
 @pytest.mark.needs("kubectl", "minutes")
-def test_a_process_gets_the_worker_s_account_and_nothing_of_the_administrator(cluster: AdminCluster) -> None:
+def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: AdminShell) -> None:
     account, *_ = commands_of("A process")
     cluster.run(account)
     who = "kubectl --kubeconfig worker.kubeconfig auth whoami --output jsonpath={.status.userInfo.username}"
@@ -173,7 +173,7 @@ def test_a_process_gets_the_worker_s_account_and_nothing_of_the_administrator(cl
 @pytest.mark.parametrize(
     "way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm", "minutes"))]
 )
-def test_the_commands_install_a_worker_with_its_rights(cluster: AdminCluster, way: str) -> None:
+def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way: str) -> None:
     (commands,) = commands_of(way)
     cluster.run(commands)
 

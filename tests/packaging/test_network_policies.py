@@ -1,4 +1,4 @@
-"""What the NetworkPolicies of `deploy/kubernetes` let through, with the kernel enforcing them."""
+"""Tests which connections the NetworkPolicies of `deploy/kubernetes` allow, with the kernel enforcing them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ METRICS = 9090
 
 
 @pytest.mark.needs("namespaces", "iptables")
-def test_pods_reach_what_they_need_and_strangers_reach_nothing() -> None:
+def test_pods_reach_their_dependencies_and_unrelated_pods_cannot_reach_them() -> None:
     command = [*asyncio.run(isolation()), sys.executable, "-m", "tests.support.network_policies"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

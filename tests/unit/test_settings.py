@@ -1,4 +1,4 @@
-"""Settings are written by people, into environment variables."""
+"""Parsing the worker's settings from environment variables."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from replace_etcd.settings import Settings
         ("", []),
     ],
 )
-def test_user_clusters_are_named_by_commas(
+def test_namespaces_are_separated_by_commas(
     monkeypatch: pytest.MonkeyPatch, written: str, read: list[str]
 ) -> None:
     monkeypatch.setenv("REPLACE_ETCD_NAMESPACES", written)

@@ -1,4 +1,4 @@
-"""A request that the API server refuses until its time is nearly over fails with that refusal."""
+"""A request that a busy API server rejects until shortly before its timeout fails with that rejection."""
 
 import pytest
 from aiohttp import web
@@ -9,7 +9,7 @@ from replace_etcd.kubernetes.client.admin_cluster import Configuration, Kubernet
 from replace_etcd.kubernetes.client.api_server import REQUEST_SECONDS
 
 
-async def test_it_is_not_repeated_without_time_for_the_answer():
+async def test_request_is_not_retried_if_no_time_would_be_left_for_the_response():
     asked = []
 
     async def busy(request):

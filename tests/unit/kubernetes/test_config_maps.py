@@ -1,4 +1,4 @@
-"""Options of etcd that a ConfigMap has: they are read, and the flag is edited in a copy."""
+"""etcd options in ConfigMaps: how they are read, and how `--initial-cluster-state` is edited in a copy."""
 
 import pytest
 
@@ -124,7 +124,7 @@ def test_the_flag_is_found_where_etcd_takes_it_from(
         ),
         (spec(env=[{"name": STATE, **key_of("a", "s")}]), maps(a={}), FlagNotSet, "ConfigMap a has no key s"),
         (
-            spec(envFrom=[of("a"), {"secretRef": {"name": "b"}}]),  # which may have it, and would win
+            spec(envFrom=[of("a"), {"secretRef": {"name": "b"}}]),  # the Secret could override the flag
             maps(a={STATE: "new"}),
             FlagNotSet,
             "Secret b was not read, and may set",
@@ -175,7 +175,7 @@ def test_with_a_config_file_etcd_ignores_everything_else() -> None:
     assert options_of("{") == {}
 
 
-def test_each_pod_says_with_which_of_the_two_it_has_started() -> None:
+def test_a_pod_spec_shows_whether_it_uses_the_original_or_the_copy() -> None:
     flag = FlagPlace(pointer="#kube-etcd-0.yaml", original="files", existing=COPY)
     pod = {"spec": with_file()}
     pod["spec"]["volumes"].insert(0, {"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
@@ -185,8 +185,8 @@ def test_each_pod_says_with_which_of_the_two_it_has_started() -> None:
     assert flag_in_config_map_of(pod, "etcd", flag) == COPY
 
 
-async def test_without_the_record_the_copy_says_what_the_flag_was() -> None:
-    """The template names the copy still; somebody has deleted the record."""
+async def test_without_the_record_the_original_flag_is_read_from_the_copy() -> None:
+    """The template still refers to the copy, but the record was deleted."""
     request = ReplacementRequest(user_cluster="user-cluster-1")
     state = PreflightState(ScriptedEtcd().tools(), request, Findings())
     state.config_maps = maps(**{COPY: {STATE: "existing"}})

@@ -1,4 +1,4 @@
-"""Who holds a cordon: two replacements on one node, and a node that somebody else had cordoned."""
+"""Sharing a cordon: several replacements on one node, and a node that somebody else has cordoned."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ def apply(subject: Object, change: Any, holder: str) -> Object:
 
 
 @given(st.permutations(["a", "b", "c"]))
-def test_the_last_holder_to_leave_puts_the_node_back_as_it_was(leaving: list[str]) -> None:
+def test_only_the_last_holder_uncordons_the_node(leaving: list[str]) -> None:
     subject = node()
     for holder in ("a", "b", "c"):
         subject = apply(subject, cordon, holder)
@@ -34,19 +34,19 @@ def test_the_last_holder_to_leave_puts_the_node_back_as_it_was(leaving: list[str
     assert apply(subject, uncordon, leaving[-1]) == node()
 
 
-def test_a_node_that_somebody_else_cordoned_is_not_held() -> None:
+def test_a_node_that_somebody_else_cordoned_is_refused() -> None:
     with pytest.raises(PreconditionFailed, match="somebody else cordoned"):
         cordon(node(unschedulable=True), "replace-etcd/cordon.a")
 
 
-def test_both_are_idempotent() -> None:
+def test_cordon_and_uncordon_are_idempotent() -> None:
     once = apply(node(), cordon, "a")
     assert apply(once, cordon, "a") == once
     back = apply(once, uncordon, "a")
     assert apply(back, uncordon, "a") == back == node()
 
 
-def test_a_cordon_that_somebody_took_away_is_asserted_again() -> None:
+def test_a_node_that_somebody_uncordoned_is_cordoned_again() -> None:
     once = apply(node(), cordon, "a")
     once["spec"].pop("unschedulable")
     assert apply(once, cordon, "a")["spec"]["unschedulable"]

@@ -1,4 +1,4 @@
-"""Credentials are renewed before they expire and after a 401, and a source that fails is not asked all the time."""
+"""Credentials are renewed before they expire and after a 401, and a failing source is not called constantly."""
 
 import asyncio
 import base64
@@ -11,8 +11,8 @@ from replace_etcd.kubernetes.client.admin_cluster import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials, bearer, expiry_of
 
 
-class Issuer:
-    """A source with a clock: each credential is valid for a minute."""
+class FakeIssuer:
+    """A credential source with a manual clock; each credential is valid for a minute."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -31,15 +31,15 @@ class Issuer:
 
 
 async def token_of(credentials: Credentials) -> str:
-    """The present one, after a renewal that has begun in the background."""
+    """Return the current token, and let a renewal that has started in the background finish."""
     found = await credentials.current()
     for _ in range(3):
         await asyncio.sleep(0)
     return found.headers[0][1]
 
 
-async def test_it_is_renewed_while_it_is_still_valid() -> None:
-    issuer = Issuer()
+async def test_credential_is_renewed_before_it_expires() -> None:
+    issuer = FakeIssuer()
     credentials = Credentials(issuer, issuer.clock)
     assert await token_of(credentials) == "Bearer 1"
     issuer.now = 47
@@ -48,8 +48,8 @@ async def test_it_is_renewed_while_it_is_still_valid() -> None:
     assert [await token_of(credentials) for _ in range(2)] == ["Bearer 1", "Bearer 2"]
 
 
-async def test_the_old_one_is_used_while_a_renewal_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    issuer = Issuer()
+async def test_old_credential_is_used_while_the_renewal_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    issuer = FakeIssuer()
     credentials = Credentials(issuer, issuer.clock)
     old = await credentials.current()
     issuer.now, issuer.problem = 49, "log in again"
@@ -61,16 +61,16 @@ async def test_the_old_one_is_used_while_a_renewal_fails(monkeypatch: pytest.Mon
     assert await token_of(credentials) == "Bearer 2"
 
 
-async def test_after_a_401_it_is_renewed_once() -> None:
-    issuer = Issuer()
+async def test_concurrent_401s_cause_one_renewal() -> None:
+    issuer = FakeIssuer()
     credentials = Credentials(issuer, issuer.clock)
     refused = await credentials.current()
     others = await asyncio.gather(*(credentials.after_refusal(refused) for _ in range(3)))
     assert [other and other.headers for other in others] == [bearer("2")] * 3
 
 
-async def test_a_source_without_another_one_is_left_alone_for_a_while() -> None:
-    issuer = Issuer()
+async def test_a_failed_renewal_after_a_401_is_retried_only_after_a_pause() -> None:
+    issuer = FakeIssuer()
     credentials = Credentials(issuer, issuer.clock)
     refused = await credentials.current()
     issuer.problem = "this account is closed"
@@ -87,7 +87,7 @@ def jwt(**claims: object) -> str:
     return f"e30.{payload}.c2ln"
 
 
-def test_the_expiry_of_a_token() -> None:
+def test_expiry_is_read_only_from_a_valid_jwt() -> None:
     assert expiry_of(jwt(exp=1_700_000_000)) == datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
     assert [expiry_of(other) for other in ("opaque", "a.b.c", jwt(sub="ann"), jwt(exp="soon"), "")] == [
         None

@@ -1,4 +1,4 @@
-"""kubectl's verdicts over the pods of a node, and ours beyond them."""
+"""Which pods a drain evicts, and what happens when an eviction fails."""
 
 import asyncio
 from typing import Any
@@ -45,24 +45,24 @@ def pod(
         (pod(name="kube-etcd-2", ownerReferences=MANAGED), False, "--drain replica"),
     ],
 )
-def test_each_pod_has_kubectls_verdict(subject: Object, evict: bool, forbidden: str) -> None:
+def test_pods_are_filtered_as_by_kubectl_drain(subject: Object, evict: bool, forbidden: str) -> None:
     answer = verdict(subject, delete_emptydir_data=False, force=False, etcd_name="kube-etcd")
     assert answer[0] is evict
     assert (forbidden in answer[2]) if forbidden else (answer[2] == "")
 
 
-def test_consent_lets_unmanaged_pods_and_emptydir_data_go() -> None:
+def test_options_allow_evicting_unmanaged_pods_and_pods_with_emptydir_data() -> None:
     assert verdict(pod(volumes=SCRATCH), delete_emptydir_data=True, force=True, etcd_name="kube-etcd")[0]
 
 
-def test_no_consent_lets_another_etcd_pod_go() -> None:
+def test_no_option_allows_evicting_another_etcd_pod() -> None:
     assert not verdict(pod(name="kube-etcd-0"), delete_emptydir_data=True, force=True, etcd_name="kube-etcd")[
         0
     ]
 
 
-class Node:
-    """A node whose pods are evicted as their names say."""
+class FakeNode:
+    """A cluster with one node, on which the name of each pod determines the response to its eviction."""
 
     def __init__(self, *names: str) -> None:
         self._pods = [
@@ -82,22 +82,22 @@ class Node:
         return Eviction(admitted=False, reason="a budget")
 
 
-class Held(Attempt):
-    """The record is this attempt's."""
+class AttemptWithLock(Attempt):
+    """An attempt that always holds the record."""
 
     async def check_before_change(self, phase: Phase | None = None) -> None:
         self._unanswered += 1
 
 
 @pytest.fixture(autouse=True)
-def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No pause between two tries, and nobody hears how far it is."""
+def fast_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shorten the pause between eviction attempts, and discard progress reports."""
     monkeypatch.setattr(drain, "BLOCKED_RETRY_SECONDS", 0.01)
     monkeypatch.setattr(drain, "report_progress", lambda *_: None)
 
 
-async def drained(*names: str) -> None:
-    tools = Toolbox(Node(*names), Settings(), TemporalIdentity("c", "n"), None)  # type: ignore[arg-type]
+async def run_drain(*names: str) -> None:
+    tools = Toolbox(FakeNode(*names), Settings(), TemporalIdentity("c", "n"), None)  # type: ignore[arg-type]
     input = DrainInput(
         target=TARGET,
         fence=Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.DRAINING),
@@ -105,17 +105,17 @@ async def drained(*names: str) -> None:
         force=False,
         skip_uids=[],
     )
-    await Drain(tools, input, Held(tools, input)).run()
+    await Drain(tools, input, AttemptWithLock(tools, input)).run()
 
 
-async def test_a_drain_that_has_failed_evicts_nobody_any_more() -> None:
-    """Else it would go on beside the rollback, and hold the record against it."""
+async def test_a_failed_drain_leaves_no_eviction_running() -> None:
+    """Otherwise the drain would continue during the rollback, and compete with it for the record."""
     with pytest.raises(ClusterError, match="no leader"):
-        await drained("blocked", "failing")
+        await run_drain("blocked", "failing")
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_an_eviction_without_an_answer_is_not_forgotten_when_another_fails() -> None:
-    """It may take effect yet: whoever comes next has to wait it out."""
+async def test_outcome_is_unknown_if_one_eviction_fails_while_another_has_no_response() -> None:
+    """The pending eviction may still take effect, so the next attempt has to wait for it."""
     with pytest.raises(OutcomeUnknown, match="no leader"):
-        await drained("unanswered", "failing")
+        await run_drain("unanswered", "failing")

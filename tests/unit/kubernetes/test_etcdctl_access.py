@@ -1,4 +1,4 @@
-"""Where `etcdctl` finds its endpoint and its files in containers as people write them."""
+"""How the endpoint and the TLS files for `etcdctl` are derived from typical container specs."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def first(found, **settings):
     return accesses(found, Settings(**settings), "space")[0]
 
 
-def test_a_container_that_says_nothing_is_reached_as_the_vendor_documents():
+def test_a_container_without_options_gets_the_vendor_s_documented_access():
     assert first(container()) == documented_access(Settings())
     assert documented_access(Settings()).key == f"{VENDORS}/etcd.key"
 
@@ -35,7 +35,7 @@ def test_the_loopback_comes_first_and_the_name_of_the_pod_last():
     assert found[-1].endpoint_in("etcd-2") == "https://etcd-2.etcd:2379"
 
 
-def test_a_name_that_all_members_share_is_no_endpoint_of_one():
+def test_a_url_shared_by_all_members_is_not_used_as_an_endpoint():
     shared = container(
         "--listen-client-urls=https://$(POD_IP):2379", "--advertise-client-urls=https://etcd:2379"
     )
@@ -70,7 +70,7 @@ def test_files_come_from_settings_variables_probes_and_flags_in_this_order(found
     assert first(found, **settings).cert == cert
 
 
-def test_variables_in_the_way_are_cleared_and_credentials_are_kept():
+def test_conflicting_variables_are_unset_and_credentials_are_kept():
     variables = {"ETCDCTL_CERT": "/v/crt", "ETCDCTL_API": "3", "ETCDCTL_USER": "root:secret"}
     access = first(container(variables=variables))
     command = etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)
@@ -101,8 +101,8 @@ def test_the_volumes_of_the_files_are_mounted_as_in_the_container():
     assert secrets_of(found) == ["etcd-tls"]
 
 
-def test_a_log_of_etcd_says_to_which_member_it_belongs():
-    """The beginning of one that etcd 3.5.35 has written for member 17557216a9c7fdef."""
+def test_a_wal_file_identifies_its_member():
+    """The bytes are the start of a WAL file that etcd 3.5.35 wrote for member 17557216a9c7fdef."""
     log = bytes.fromhex("1a1508effb9fceeac2dcaa171082a0f3c0dedfe2a3c001000e")
     assert belongs_to_member(log, "17557216a9c7fdef")
     assert not belongs_to_member(log, "17557216a9c7fdee")

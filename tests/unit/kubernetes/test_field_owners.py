@@ -1,4 +1,4 @@
-"""Who owns flag and strategy; the entries are as a real API server 1.34 writes them."""
+"""Which field managers own the flag and the update strategy; the entries are as API server 1.34 writes them."""
 
 from typing import Any
 
@@ -56,10 +56,10 @@ def test_a_manager_owns_what_its_entry_names(fields: Object, owned: list[str]) -
     assert {owner.operation for owner in found} <= {"Apply"}
 
 
-def test_the_status_is_nobody_s_business() -> None:
+def test_managers_of_the_status_subresource_are_ignored() -> None:
     strategy: Object = {"f:spec": {"f:updateStrategy": {}}}
     assert owners(of(strategy, subresource="status"), [STRATEGY]) == []
 
 
-def test_an_object_without_managers() -> None:
+def test_an_object_without_managed_fields_has_no_owners() -> None:
     assert owners({"metadata": {}, "spec": {"updateStrategy": {}}}, [STRATEGY]) == []

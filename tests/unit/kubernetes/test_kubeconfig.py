@@ -1,4 +1,4 @@
-"""Several files as one, as kubectl reads them, and in one sentence what is wrong with them."""
+"""Kubeconfig files are merged as by kubectl, and each error is explained in one sentence."""
 
 import os
 from pathlib import Path
@@ -25,7 +25,7 @@ def joined(*files: Path) -> str:
     return os.pathsep.join(map(str, files))
 
 
-def test_the_first_file_that_has_something_decides(tmp_path: Path) -> None:
+def test_the_first_file_that_defines_an_entry_wins(tmp_path: Path) -> None:
     first = written(
         tmp_path / "first",
         users=section("user", ops={"token": "one"}),
@@ -52,7 +52,7 @@ def test_a_path_is_relative_to_its_own_file(tmp_path: Path, monkeypatch: pytest.
     assert read_kubeconfig("there/config").users["ops"].path("tokenFile") == tmp_path / "there/secret/token"
 
 
-def test_what_is_wrong_is_said_with_the_way_out(tmp_path: Path) -> None:
+def test_each_kubeconfig_error_is_explained(tmp_path: Path) -> None:
     contexts = section("context", a={"cluster": "gone"}, b={})
     file = written(tmp_path / "config", contexts=contexts)
     found = read_kubeconfig(str(file))

@@ -116,13 +116,13 @@ def test_the_pod_fits(subject, other):
     assert reasons(subject, other) == ""
 
 
-def test_too_few_domains_count_as_an_empty_one():
+def test_fewer_domains_than_min_domains_count_as_a_minimum_of_zero():
     others = pod("x", on="b"), pod("y", on="c")
     assert reasons(spread(), *others) == ""
     assert "a skew of 2" in reasons(spread(minDomains=3), *others)
 
 
-def test_a_pressure_taint_is_not_for_a_person_to_remove_and_a_toleration_does_not_convince_the_kubelet():
+def test_disk_pressure_is_an_obstacle_that_neither_untainting_nor_a_toleration_removes():
     taint = {"key": "node.kubernetes.io/disk-pressure", "effect": "NoSchedule"}
     condition = {"type": "DiskPressure", "status": "True", "message": "kubelet has disk pressure"}
     full = node("a", "east", taints=[taint], conditions=[condition])
@@ -145,7 +145,7 @@ def test_quantities(text, number):
     assert quantity(text) == Decimal(number)
 
 
-def test_an_init_container_runs_beside_the_sidecars_before_it():
+def test_init_container_requests_are_added_to_those_of_earlier_sidecars():
     subject = pod(
         container=cpu(1), initContainers=[cpu(1, restartPolicy="Always"), cpu(3)], overhead={"cpu": "100m"}
     )
@@ -153,7 +153,7 @@ def test_an_init_container_runs_beside_the_sidecars_before_it():
 
 
 @pytest.mark.parametrize(("requested", "fits"), [("500m", True), ("501m", False)])
-def test_a_quota_gets_back_what_the_old_pod_used(requested, fits):
+def test_quota_used_by_the_old_pod_counts_as_free(requested, fits):
     said = (
         f'pods "etcd-1" is forbidden: exceeded quota: q, requested: pods=1,requests.cpu={requested},'
         " used: pods=3,requests.cpu=2, limited: pods=3,requests.cpu=2"

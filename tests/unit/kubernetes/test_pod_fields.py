@@ -1,4 +1,4 @@
-"""Our Pods take from etcd's template what admission and scheduling ask for."""
+"""Our Pods copy the fields that admission and scheduling need from etcd's pod template."""
 
 import pytest
 
@@ -48,7 +48,7 @@ def test_every_pod_has_the_fields_of_the_template(manifest):
     assert spec["containers"][0]["resources"] == {"requests": {"cpu": "0"}}
 
 
-def test_the_pins_that_an_approval_binds_are_those_of_the_earlier_release():
+def test_pod_fields_do_not_change_the_target_that_an_approval_is_bound_to():
     state = PreflightState(
         ScriptedEtcd().tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings()
     )
@@ -57,7 +57,7 @@ def test_the_pins_that_an_approval_binds_are_those_of_the_earlier_release():
     assert plan.target_for_steps(plan.target) == OF_TEMPLATE
 
 
-def test_resources_begin_with_zero_follow_a_limit_range_and_end_with_etcds_own():
+def test_resource_choices_start_at_zero_respect_a_limit_range_and_end_with_etcds_own():
     own = {"requests": {"cpu": "2", "memory": "4Gi"}, "limits": {"memory": "8Gi", "ephemeral-storage": "1Mi"}}
     first, *_, last = resource_choices({}, {"resources": own})
     assert (first, last) == ({"requests": {"cpu": "0", "memory": "0"}, "limits": {"memory": "8Gi"}}, own)

@@ -1,4 +1,4 @@
-"""Where the flag and the data directory are found, in every spelling, or refused by name."""
+"""The flag and the data directory are found in every spelling, or the template is refused with a reason."""
 
 from typing import Any
 
@@ -134,7 +134,7 @@ KARMADA_CHART = [
 
 
 @pytest.mark.parametrize("command", [KAMAJI, KCP, VCLUSTER, KARMADA, KARMADA_CHART])
-def test_the_flag_of_each_product_is_edited_where_it_stands_and_put_back_exactly(command: list[str]) -> None:
+def test_the_flag_of_each_product_is_edited_in_place_and_restored_exactly(command: list[str]) -> None:
     flag = find_flag(template(command=command), "kube-etcd")
     position = int(flag.pointer.removeprefix(f"{BASE}/command/"))
     edited = [*command[:position], flag.existing, *command[position + 1 :]]
@@ -170,17 +170,17 @@ def test_the_flag_of_each_product_is_edited_where_it_stands_and_put_back_exactly
         ({"args": ["--initial-cluster-state=new", "--initial-cluster-state=existing"]}, "in 2 places"),
     ],
 )
-def test_a_flag_that_is_absent_or_ambiguous_is_refused_by_name(container: Any, words: str) -> None:
+def test_an_absent_or_ambiguous_flag_is_refused_with_a_reason(container: Any, words: str) -> None:
     with pytest.raises(NotFound, match=words):
         find_flag(template(**container), "kube-etcd")
 
 
-def test_an_unknown_container_is_refused_with_the_names_that_there_are() -> None:
+def test_the_error_for_an_unknown_container_lists_the_existing_containers() -> None:
     with pytest.raises(NotFound, match="only sidecar, kube-etcd, of which none has"):
         etcd_container(template(args=[]), "etcd")
 
 
-def test_the_container_is_the_wished_one_or_the_only_one_that_has_the_flag() -> None:
+def test_the_container_is_the_preferred_one_or_the_only_one_with_the_flag() -> None:
     spec = template(args=["--initial-cluster-state=new"])
     assert etcd_container(spec, "sidecar") == "sidecar"
     assert etcd_container(spec, "etcd") == "kube-etcd"
@@ -189,7 +189,7 @@ def test_the_container_is_the_wished_one_or_the_only_one_that_has_the_flag() -> 
         etcd_container(spec, "etcd")
 
 
-def test_a_pods_flag_is_found_behind_what_a_webhook_has_put_before_it() -> None:
+def test_the_flag_is_found_in_a_pod_with_injected_containers_and_arguments() -> None:
     container = {"name": "kube-etcd", "args": ["--injected", "--initial-cluster-state=existing"]}
     injected = {"spec": {"containers": [{"name": "istio-proxy"}, container]}}
     assert flag_text_in(injected, "kube-etcd") == "--initial-cluster-state=existing"
@@ -255,7 +255,9 @@ def test_a_data_directory_outside_of_the_volume_is_refused(data_dir: str) -> Non
         ("--wal-dir=/tmp/wal", "data", None),
     ],
 )
-def test_the_log_is_on_the_claim_of_the_data_or_refused(flag: str, volume: str, path: str | None) -> None:
+def test_the_wal_directory_must_be_on_the_claim_of_the_data_directory(
+    flag: str, volume: str, path: str | None
+) -> None:
     found = pod("/var/lib/etcd", {"mountPath": "/var/lib/etcd", "subPath": "data"}, *filter(None, [flag]))
     (container,) = found["spec"]["containers"]
     container["volumeMounts"] += [

@@ -1,4 +1,4 @@
-"""What drain and catch-up say with their heartbeats."""
+"""The progress that a drain and a learner's catch-up report in their heartbeats."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from replace_etcd.settings import Settings
 from tests.support.scripted_etcd import status_of
 
 
-class Node:
-    """A cluster with pods on one node; `blocked` is evicted at the second try, `slow` goes when it is told to."""
+class FakeNode:
+    """A cluster with one node: the pod `blocked` is evicted at the second try, and `slow` ends when `slow` is set."""
 
     def __init__(self, *names: str) -> None:
         self.names = names
@@ -43,12 +43,12 @@ class Node:
             await self.slow.wait()
 
 
-async def test_a_drain_says_how_many_pods_are_gone_and_what_the_others_wait_for(
+async def test_a_drain_reports_how_many_pods_are_gone_and_the_state_of_the_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    node = Node("quick", "slow", "blocked")
-    said: list[str] = []
-    monkeypatch.setattr(drain, "report_progress", said.append)
+    node = FakeNode("quick", "slow", "blocked")
+    reports: list[str] = []
+    monkeypatch.setattr(drain, "report_progress", reports.append)
     monkeypatch.setattr(drain, "BLOCKED_RETRY_SECONDS", 0.0)
 
     async def check_before_change() -> None:
@@ -64,16 +64,16 @@ async def test_a_drain_says_how_many_pods_are_gone_and_what_the_others_wait_for(
     tools = SimpleNamespace(cluster=node, settings=Settings())
     running = asyncio.ensure_future(Drain(tools, input, attempt).run())  # type: ignore[arg-type]
     async with asyncio.timeout(10):
-        while "2 of 3 pods gone; x/slow is terminating" not in said:  # noqa: ASYNC110 - only what is said tells
+        while "2 of 3 pods gone; x/slow is terminating" not in reports:  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0)
     node.slow.set()
     assert await running == ["quick", "slow", "blocked"]
-    assert said[0].startswith("0 of 3 pods gone; x/quick to be evicted")
-    assert any("x/blocked blocked: the budget of x" in words for words in said)
-    assert said[-1] == "3 of 3 pods gone"
+    assert reports[0].startswith("0 of 3 pods gone; x/quick to be evicted")
+    assert any("x/blocked blocked: the budget of x" in report for report in reports)
+    assert reports[-1] == "3 of 3 pods gone"
 
 
-def test_a_learner_says_how_far_behind_it_is() -> None:
+def test_a_learner_reports_how_far_behind_it_is() -> None:
     assert (
         how_far(status_of("b2", 4200, 4300), status_of("a0", 5390, 5400))
         == "learner at raft index 4200 of 5400, 1200 behind"

@@ -1,4 +1,4 @@
-"""What keeps a pod off a node."""
+"""The scheduling rules that keep a pod off a node."""
 
 from typing import Any
 
@@ -89,7 +89,7 @@ def test_a_volume_without_affinity_may_be_anywhere() -> None:
     assert found(pod(), NODES[1], {"spec": {}}) == []
 
 
-def test_a_node_selector() -> None:
+def test_a_node_selector_must_match_the_node_s_labels() -> None:
     assert found(pod(nodeSelector={"disk": "ssd"})) == []
     assert found(pod(nodeSelector={"disk": "hdd"})) == ["its node selector"]
 
@@ -98,7 +98,7 @@ def test_a_node_selector() -> None:
     "key",
     ["requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"],
 )
-def test_anti_affinity_keeps_away_only_where_it_is_required(key: str) -> None:
+def test_only_required_anti_affinity_is_an_obstacle(key: str) -> None:
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "etcd"}}}
     subject = pod(affinity={"podAntiAffinity": {key: [term]}})
     other, stranger = (
@@ -135,5 +135,5 @@ def test_a_cordon_counts_once(taints: list[Object]) -> None:
     assert found(pod(), cordoned) == [f"the taint {CORDON['key']}"]
 
 
-def test_a_preferred_taint_keeps_nobody_out() -> None:
+def test_a_prefer_no_schedule_taint_is_no_obstacle() -> None:
     assert found(pod(), NODES[1] | {"spec": {"taints": [{"key": "x", "effect": "PreferNoSchedule"}]}}) == []

@@ -1,4 +1,4 @@
-"""Which conditions of a user cluster mean that somebody works on it."""
+"""Which conditions of a user cluster indicate an upgrade or another change in progress."""
 
 import pytest
 
@@ -32,43 +32,43 @@ READY = condition("Ready", "True", "ClusterRunning")
         "UpgradeInProgress",
     ],
 )
-def test_work_that_is_under_way(kind: str) -> None:
+def test_a_true_progress_condition_indicates_a_change(kind: str) -> None:
     (sign,) = work_under_way(owner(READY, condition(kind, "True", "Whatever")))
     assert kind in sign
     assert work_under_way(owner(READY, condition(kind, "False"))) == []
 
 
 @pytest.mark.parametrize("reason", ["Upgrading", "ReconcileInProgress", "ClusterUpdating", "MasterCreating"])
-def test_a_cluster_that_is_not_ready_for_such_a_reason(reason: str) -> None:
+def test_not_ready_because_of_an_upgrade_indicates_a_change(reason: str) -> None:
     assert work_under_way(owner(condition("Ready", "False", reason)))
 
 
 @pytest.mark.parametrize("reason", ["EtcdUnhealthy", "ReconcileFailed", ""])
-def test_a_cluster_that_is_not_ready_for_another_reason_is_a_doubt(reason: str) -> None:
+def test_not_ready_for_another_reason_is_unclear(reason: str) -> None:
     """A failed etcd replica may be that reason."""
     found = owner(condition("Ready", "False", reason))
     assert work_under_way(found) == []
     assert unclear_conditions(found)
 
 
-def test_a_generation_that_its_controller_has_not_seen() -> None:
+def test_an_unobserved_generation_indicates_a_change() -> None:
     assert work_under_way(owner(READY, generation=4, observed=3)) == [
         "its controller has observed generation 3, not yet 4"
     ]
     assert work_under_way(owner(READY, generation=4, observed=4)) == []
 
 
-def test_a_cluster_that_is_being_deleted() -> None:
+def test_a_deletion_timestamp_indicates_a_change() -> None:
     assert work_under_way(owner(READY, deletionTimestamp="2026-01-01T00:00:00Z"))
 
 
 @pytest.mark.parametrize("kind", ["Ready", "ClusterRunning", "NodePoolsRunning", "Stalled"])
-def test_an_unknown_condition_is_a_doubt_and_a_running_cluster_is_at_rest(kind: str) -> None:
+def test_an_unknown_condition_is_unclear_and_a_running_cluster_is_idle(kind: str) -> None:
     assert unclear_conditions(owner(condition(kind, "Unknown")))
     at_rest = owner(READY, condition("ClusterRunning", "True"), condition("NodePoolsRunning", "True"))
     assert work_under_way(at_rest) == []
     assert unclear_conditions(at_rest) == []
 
 
-def test_no_conditions_are_a_doubt() -> None:
+def test_a_cluster_without_conditions_is_unclear() -> None:
     assert unclear_conditions({"metadata": {}}) == ["it reports no conditions"]

@@ -1,4 +1,4 @@
-"""The wipe, its trial and the listing, on real file systems, with the tools of the host and with those of BusyBox."""
+"""The wipe, its trial and the volume listing, on real file systems, with the host's tools and with BusyBox."""
 
 from urllib.parse import quote
 
@@ -149,7 +149,7 @@ def test_the_wipe_refuses_while_the_database_is_locked(tmp_path):
         assert volume.state() == before
 
 
-async def test_files_that_are_not_etcds_are_listed_by_size_and_harmless(volume):
+async def test_foreign_files_are_listed_by_size_with_escaped_names(volume):
     volume.mount("size=200m")
     hostile = """printf x >"$(printf 'a\\033[2J`|\\nfreed 99999999999 9')" """
     volume.prepare(
@@ -166,7 +166,7 @@ async def test_files_that_are_not_etcds_are_listed_by_size_and_harmless(volume):
     assert volume.files() == []
 
 
-async def test_the_room_counts_what_is_freed_and_names_what_stays(volume):
+async def test_free_space_check_counts_freed_bytes_and_lists_remaining_files(volume):
     volume.mount("size=200m")
     volume.prepare(f"head -c 30M /dev/zero >export.tar; mkdir data; cd data; {MEMBER}; {FILL}")
     target = TARGET.model_copy(update={"data_path": "data", "database_bytes": 20 * 2**20})
@@ -182,7 +182,7 @@ async def test_the_room_counts_what_is_freed_and_names_what_stays(volume):
     assert (await checks(volume, larger.model_copy(update={"is_removed": True})))[ROOM].verdict == "warn"
 
 
-async def test_the_room_counts_inodes(volume):
+async def test_free_space_check_counts_inodes(volume):
     volume.mount("size=200m,nr_inodes=64")
     volume.prepare(f"mkdir data; (cd data; {MEMBER}); {USE_ALL_INODES}")
     room = (await checks(volume, TARGET.model_copy(update={"data_path": "data"})))[ROOM]

@@ -1,4 +1,4 @@
-"""The fetcher, against a channel on the loopback that serves real archives and can misbehave."""
+"""Fetching programs from a local conda channel that serves real archives and can simulate failures."""
 
 import hashlib
 import io
@@ -33,7 +33,7 @@ WITHIN = 120
 PLACEHOLDER = "/opt/placeholder"
 HELM, TEMPORAL = "/conda-forge/noarch/helm-1.0-0.tar.bz2", "/conda-forge/noarch/temporal-1.0-0.tar.bz2"
 COMMITTED_LOCK = lock.LOCK_FILE
-# A process of its own that reads the lock of the test.
+# A separate process that uses the test's lock file.
 FETCH_TEMPORAL = """
 import pathlib, sys
 from replace_etcd.programs import Program, fetch, lock
@@ -66,11 +66,11 @@ def archive(name, padding=0):
     return packed.getvalue()
 
 
-class Mirror(ThreadingHTTPServer):
+class FakeMirror(ThreadingHTTPServer):
     """Serves Helm, whose small archive is the fetcher's probe, and Temporal."""
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
+        super().__init__(("127.0.0.1", 0), MirrorHandler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.files = {HELM: archive("helm"), TEMPORAL: archive("temporal", padding=5000)}
         self.requests = []
@@ -78,7 +78,7 @@ class Mirror(ThreadingHTTPServer):
         self.stalled, self.released = threading.Event(), threading.Event()
 
 
-class Handler(BaseHTTPRequestHandler):
+class MirrorHandler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.requests.append(self.path)
         content = self.server.files.get(self.path)
@@ -102,7 +102,7 @@ class Handler(BaseHTTPRequestHandler):
 @pytest.fixture
 def mirror(tmp_path, monkeypatch):
     """The only channel that the fetcher knows, with a lock for it and an empty cache."""
-    with Mirror() as server:
+    with FakeMirror() as server:
         entries = {
             name: {
                 "version": "1.0",
@@ -170,14 +170,14 @@ def test_a_download_that_was_killed_is_not_used_and_is_repeated(mirror):
     assert cached() == ["temporal"]
 
 
-def test_a_silent_channel_is_given_up(mirror, monkeypatch):
+def test_a_stalled_channel_times_out(mirror, monkeypatch):
     monkeypatch.setattr(channel, "PROBE_SECONDS", 0.2)
     mirror.stalls_in = HELM
     with pytest.raises(ProgramUnavailable, match="conda-forge cannot be reached: no data of"):
         fetch(Program.TEMPORAL)
 
 
-def test_an_unreachable_channel_is_asked_again_only_on_request_or_after_an_hour(mirror):
+def test_an_unreachable_channel_is_retried_only_on_request_or_after_an_hour(mirror):
     files, mirror.files = mirror.files, {}
     for attempt in (fetch, fetch, installed):
         with pytest.raises(ProgramUnavailable, match=r"conda-forge cannot be reached: .*404"):
@@ -199,9 +199,9 @@ def test_the_command_reports_an_unreachable_channel_in_one_line_without_its_pass
     assert main(["fetch", "--retry", "helm", "temporal"]) == 1
     assert len(mirror.requests) == 1
     assert main(["fetch", "--optional", "helm", "temporal"]) == 0
-    said = capsys.readouterr().err
-    assert said.splitlines()[-1].startswith("Not fetched: helm, temporal: conda-forge cannot be reached: ")
-    assert "hunter" not in said
+    stderr = capsys.readouterr().err
+    assert stderr.splitlines()[-1].startswith("Not fetched: helm, temporal: conda-forge cannot be reached: ")
+    assert "hunter" not in stderr
 
 
 @pytest.mark.parametrize("setting", ["channel_alias: {}", "custom_channels: {{conda-forge: '{}'}}"])
@@ -234,7 +234,7 @@ def test_a_private_certificate_authority_is_trusted_once_it_is_named(mirror, tmp
     assert (fetch(Program.TEMPORAL, retry=True) / "temporal").is_file()
 
 
-def test_a_cache_that_cannot_be_written_is_one_sentence(mirror, tmp_path):
+def test_an_unwritable_cache_is_reported_with_a_remedy(mirror, tmp_path):
     (tmp_path / "cache").touch()
     with pytest.raises(ProgramUnavailable, match=r"the cache cannot be written: .*XDG_CACHE_HOME"):
         fetch(Program.TEMPORAL)

@@ -1,4 +1,4 @@
-"""Several things at once: in their order where all succeed, and nothing left running where one does not."""
+"""`gather` returns results in order, and leaves no task running after a failure."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.runtime.gather import gather
 
 
-async def said(words: str) -> str:
+async def echo(words: str) -> str:
     return words
 
 
@@ -16,14 +16,14 @@ async def failing() -> str:
     raise PreconditionFailed("gone") from KeyError("why")
 
 
-async def test_answers_come_in_the_order_of_the_questions() -> None:
-    assert await gather(said("one"), said("two"), said("three")) == ("one", "two", "three")
+async def test_results_are_in_the_order_of_the_arguments() -> None:
+    assert await gather(echo("one"), echo("two"), echo("three")) == ("one", "two", "three")
 
 
-async def test_where_one_fails_the_others_are_stopped_first() -> None:
+async def test_a_failure_cancels_the_other_tasks_before_it_is_raised() -> None:
     stopped = asyncio.Event()
 
-    async def patient() -> str:
+    async def wait_forever() -> str:
         try:
             await asyncio.Event().wait()
         finally:
@@ -31,17 +31,17 @@ async def test_where_one_fails_the_others_are_stopped_first() -> None:
         return ""
 
     with pytest.raises(PreconditionFailed, match="gone") as raised:
-        await gather(gather(patient(), failing()), patient())
+        await gather(gather(wait_forever(), failing()), wait_forever())
     assert isinstance(raised.value.__cause__, KeyError)
     assert stopped.is_set()
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_a_limit_of_time_is_told_as_one() -> None:
-    async def late() -> str:
+async def test_an_outer_timeout_raises_timeout_error() -> None:
+    async def never_returns() -> str:
         await asyncio.Event().wait()
         raise NotYet("never")
 
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.01):
-            await gather(late(), said("soon"))
+            await gather(never_returns(), echo("soon"))

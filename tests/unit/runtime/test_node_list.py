@@ -1,4 +1,4 @@
-"""Preflights at the same time share a list of nodes, and none gets a list that is older than its question."""
+"""Concurrent preflights share a list of nodes, and none gets a list that was requested before its own call."""
 
 import asyncio
 
@@ -8,8 +8,8 @@ from replace_etcd.preflight.read_once import read_once
 from replace_etcd.runtime.node_list import NodeList
 
 
-class Cluster:
-    """Answers each request with its number, when it is allowed to."""
+class FakeCluster:
+    """Responds to each list request with the request's number, once `may_answer` is set."""
 
     def __init__(self, failing=()):
         self.requests = 0
@@ -26,7 +26,7 @@ class Cluster:
 
 
 async def answers_of(cluster, preflights):
-    """The first one has sent its request when the others ask."""
+    """Run concurrent preflights; the first has already sent its request when the others call."""
     nodes = NodeList()
     asking = [asyncio.create_task(read_once(cluster, nodes).find(NODE)) for _ in range(preflights)]
     await cluster.asked.wait()
@@ -34,10 +34,10 @@ async def answers_of(cluster, preflights):
     return await asyncio.gather(*asking, return_exceptions=True)
 
 
-async def test_those_who_come_during_a_request_share_the_next_one():
-    assert await answers_of(Cluster(), 50) == [[1], *[[2]] * 49]
+async def test_callers_that_arrive_during_a_request_share_the_next_request():
+    assert await answers_of(FakeCluster(), 50) == [[1], *[[2]] * 49]
 
 
-async def test_a_request_that_fails_is_the_error_of_its_sender_alone():
-    first, second, *others = await answers_of(Cluster(failing=[2]), 4)
+async def test_a_failed_request_raises_only_in_the_caller_that_sent_it():
+    first, second, *others = await answers_of(FakeCluster(failing=[2]), 4)
     assert (first, str(second), others) == ([1], "no answer", [[3], [3]])

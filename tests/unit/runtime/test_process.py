@@ -25,7 +25,9 @@ run_and_exit(main)
         ("raise ValueError('lost')", 1, "ValueError: lost"),
     ],
 )
-def test_it_ends_although_a_thread_does_not(end: str, code: int, said: str) -> None:
+def test_process_exits_with_its_code_although_a_thread_is_still_running(
+    end: str, code: int, said: str
+) -> None:
     program = PROGRAM.format(end=end)
     ended = subprocess.run(
         [sys.executable, "-c", program], check=False, capture_output=True, text=True, timeout=60
