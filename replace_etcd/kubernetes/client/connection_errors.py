@@ -50,5 +50,5 @@ def explain_connection_errors() -> Iterator[None]:
 def _certificate_problem(error: aiohttp.ClientConnectorCertificateError) -> str:
     cause = error.certificate_error
     why = cause.verify_message if isinstance(cause, ssl.SSLCertVerificationError) else str(cause)
-    remedy = next(remedy for fragment, remedy in CERTIFICATE_REMEDIES if fragment in why)
+    remedy = next(advice for fragment, advice in CERTIFICATE_REMEDIES if fragment in why)
     return f"the certificate of {error.host}:{error.port} cannot be verified: {why.rstrip('.')}; {remedy}"
