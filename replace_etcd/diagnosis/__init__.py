@@ -1,1 +1,1 @@
-"""Says why a member of etcd has failed, and whether a replacement cures the failure."""
+"""Determines why an etcd member has failed, and whether a replacement cures the failure."""

@@ -1,7 +1,7 @@
-"""Reads the evidence for a diagnosis. Nothing is judged here, and nothing is changed.
+"""Reads the evidence for a diagnosis from Kubernetes and etcd, without interpreting or changing anything.
 
-A diagnosis is possible with part of the evidence, so an object that may not be read is left out. Only a log that
-could not be read changes the verdict, and so only that error is kept.
+A diagnosis is possible with partial evidence, so an object that the worker is forbidden to read is left out. Only an
+unreadable log changes the diagnosis, so only that error is kept.
 """
 
 import asyncio
@@ -27,25 +27,25 @@ from replace_etcd.models.plan import Member
 from replace_etcd.runtime.gather import gather
 
 LOG_SECONDS = 5.0
-"""A kubelet that hangs would take the whole time limit of a request."""
+"""The timeout for reading a log. Without it, a kubelet that hangs would use up the whole timeout of a request."""
 RECENT_SECONDS = 8
-"""A member that lacks its peers complains at least every 5 s."""
+"""How far back the recent log goes. A member that cannot reach its peers logs a warning at least every 5 s."""
 CONFIRM_SECONDS = 1.0
 LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving symlinks")
 """The kubelet sends these texts in place of a log, with status 200."""
 
 
 def now_of(cluster: AdminCluster) -> datetime:
-    """Return the API server's time, or this machine's if the server has not told its own."""
+    """Return the API server's current time, or the local time if the API server has not reported a time."""
     return cluster.now() or datetime.now(UTC)
 
 
 async def collect_member(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
-    """Add the Events, the claims and the logs of a member that seems to have failed."""
+    """Add the pod's Events, PersistentVolumeClaims and logs to the evidence about a suspect member."""
     if member.pod is None:
         return replace(member, events=await _creation_failures(cluster, namespace, member.name))
     events, claims, logs = await gather(
-        _warnings(cluster, namespace, f"involvedObject.uid={member.pod['metadata']['uid']}"),
+        _warning_events(cluster, namespace, f"involvedObject.uid={member.pod['metadata']['uid']}"),
         _claims(cluster, namespace, member.pod),
         _logs(cluster, namespace, member),
     )
@@ -53,14 +53,14 @@ async def collect_member(cluster: AdminCluster, namespace: str, member: MemberEv
 
 
 async def refresh_pod(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
-    """Read the pod again: a container that keeps crashing may have run for just the moment of the last read."""
+    """Read the pod again, because a crash-looping container may have been running just at the previous read."""
     return replace(member, pod=await cluster.get(POD, member.name, namespace))
 
 
 async def collect_node(
     cluster: AdminCluster, member: MemberEvidence, nodes: Sequence[Object]
 ) -> MemberEvidence:
-    """Add the node of the pod. A pod without a node gets the one to which its volume is bound, if there is one."""
+    """Add the pod's node to the evidence. For an unscheduled pod, add the node to which its volume is bound, if any."""
     name = ((member.pod or {}).get("spec") or {}).get("nodeName")
     name = name or await _node_of_volumes(cluster, member.claims, nodes)
     if not name:
@@ -75,26 +75,26 @@ async def collect_node(
 async def ask_majority(
     etcd: EtcdClient, place: Place, voters: Sequence[str], members: list[Member] | None = None
 ) -> MajorityView:
-    """Ask the voters that follow one leader for alarms and hashes, and for the `members` unless those are known."""
+    """Read the alarms and data hashes from the majority's voters, and the member list unless `members` is given."""
     if members is None:
         members = (await answer_of(partial(etcd.members_by, place, voters[0]))).value
     alarms, hashes = await gather(
         answer_of(partial(etcd.alarms_by, place, voters[0])),
         answer_of(partial(_confirmed_hashes, etcd, place, voters)),
     )
-    must_have_been_sent([alarms, hashes])
+    raise_if_not_sent([alarms, hashes])
     return MajorityView(members, alarms.value, hashes.value, hashes.words)
 
 
-def must_have_been_sent(answers: Iterable[CommandOutcome[Any]]) -> None:
-    """Raise `NotSent`, which says nothing about a member: this worker's rate limit kept it from asking."""
+def raise_if_not_sent(answers: Iterable[CommandOutcome[Any]]) -> None:
+    """Raise `NotSent` if the worker's own rate limit blocked a command, so that the member is not counted as failed."""
     for answer in answers:
         if isinstance(answer.error, NotSent):
             raise answer.error
 
 
 async def _confirmed_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
-    """Hashes can differ for a moment while a member compacts, so a difference counts only if it is seen again."""
+    """Read the members' data hashes, and read them again if they differ: a compaction makes them differ briefly."""
     hashes = await read_hashes(etcd, place, pods)
     if len({each.hash for each in hashes.values()}) == 1:
         return hashes
@@ -102,19 +102,19 @@ async def _confirmed_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str])
     return await read_hashes(etcd, place, pods)
 
 
-async def _warnings(cluster: AdminCluster, namespace: str, fields: str) -> list[Object]:
+async def _warning_events(cluster: AdminCluster, namespace: str, fields: str) -> list[Object]:
     try:
         events = await cluster.find(EVENT, namespace, fields=fields)
     except Forbidden:
         return []
-    # The kubelet announces as a normal Event that it restarts a container whose probe has failed.
+    # A restart after a failed probe is reported in an Event of type Normal, with the reason Killing.
     wanted = [event for event in events if event.get("type") != "Normal" or event.get("reason") == "Killing"]
     return sorted(wanted, key=lambda event: str(event.get("lastTimestamp") or event.get("eventTime") or ""))
 
 
 async def _creation_failures(cluster: AdminCluster, namespace: str, pod: str) -> list[Object]:
     owner = f"involvedObject.kind=StatefulSet,involvedObject.name={pod.rpartition('-')[0]}"
-    events = await _warnings(cluster, namespace, f"{owner},reason=FailedCreate")
+    events = await _warning_events(cluster, namespace, f"{owner},reason=FailedCreate")
     return [event for event in events if pod in event["message"].split()]
 
 
@@ -162,7 +162,7 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
 
 
 def _written_elsewhere(member: MemberEvidence) -> str:
-    """Say where etcd writes its log, if the kubelet does not get it."""
+    """Return a message that names etcd's `--log-outputs` if the kubelet does not receive the log; otherwise ""."""
     containers = (member.pod or {})["spec"].get("containers") or []
     outputs = next(
         (option(each, "log-outputs") for each in containers if each["name"] == member.container), None
@@ -170,7 +170,7 @@ def _written_elsewhere(member: MemberEvidence) -> str:
     is_elsewhere = outputs and {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}.isdisjoint(
         outputs.split(",")
     )
-    return f"etcd writes it to {outputs}" if is_elsewhere else ""
+    return f"etcd writes its log to {outputs}" if is_elsewhere else ""
 
 
 async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> CommandOutcome[str]:

@@ -1,6 +1,6 @@
-"""Reads the last lines of etcd's log, and says what they show about the member.
+"""Parses the last lines of etcd's log, and finds the known message that explains why the member has failed.
 
-The module is pure, so that workflows can use it. Keys and requests appear in the log and can contain any text.
+The module does no I/O, so that workflows can use it. Keys and requests appear in the log and can contain any text.
 Therefore only a line's message and error are read, and a line that is not fatal must begin with a known phrase.
 """
 
@@ -15,13 +15,13 @@ from replace_etcd.diagnosis import etcd_messages as messages
 from replace_etcd.diagnosis.etcd_messages import Message, Trouble
 
 TAIL_LINES = 3000
-"""How many lines to ask for. After a fault Go prints the stack of every goroutine, below the line that matters."""
+"""How many log lines to read. After a crash, Go prints the stack of every goroutine below the line with the error."""
 
 _WIDTH = 200
 _DAMAGE = (Trouble.DAMAGED_LOG, Trouble.DAMAGED_DATABASE)
 _CURRENT_ENTRIES = 300
 _SHUTDOWN_ENTRIES = 200
-"""A process that logs more entries than this after a fatal line has survived that line."""
+"""If more entries than this follow a fatal line, the process did not exit because of that line."""
 
 _ZAP_CONSOLE = re.compile(
     r"\d[\w:.+-]{8,40}\t(?P<level>[A-Za-z]{4,6})\t(?:[\w.-]{1,40}\t)?(?P<source>\S{1,200}\.go:\d+)\t(?P<rest>.*)"
@@ -50,20 +50,20 @@ _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 
 @dataclass(frozen=True)
 class LogFinding:
-    """What a log shows."""
+    """A known problem that was found in etcd's log."""
 
     trouble: Trouble
     quote: str
-    """etcd's own decisive words: one line of at most 200 characters."""
+    """The text from the log that identifies the problem: one line of at most 200 characters."""
     fatal: bool
-    """Whether the process ended because of it. Otherwise the trouble may be a peer's, not this member's."""
+    """Whether etcd exited because of the problem. If not, the problem may be a peer's rather than this member's."""
 
 
 @dataclass
 class _Entry:
     message: str
     level: str = ""
-    """Empty for a line that no logger wrote: that of an entrypoint script, or of Go's runtime."""
+    """Empty for a line that an entrypoint script or Go's runtime wrote, rather than one of etcd's loggers."""
     error: str = ""
     source: str = ""
     member_id: str = ""
@@ -85,19 +85,22 @@ class _Entry:
 
 
 def read_log(text: str) -> LogFinding | None:
-    """Say what the last lines of one container run show, or None if nothing known is in them."""
-    before, ending = _split_at_end(_parse(text))
+    """Return the problem that the log of one container run shows; None if the log contains no known message."""
+    before, ending = _split_at_exit(_parse(text))
     if not ending:
         return _running_trouble(before)
     finding = _match(messages.FATAL, ending, fatal=True)
     if finding and finding.trouble is Trouble.PEERS_UNREACHABLE:
-        return _match(messages.PEER_CAUSES, _beginning(before, messages.PEER_WARNINGS), fatal=True) or finding
+        return (
+            _match(messages.PEER_CAUSES, _entries_starting_with(before, messages.PEER_WARNINGS), fatal=True)
+            or finding
+        )
     if finding and finding.trouble not in _DAMAGE:
         return finding
     causes = messages.STORAGE_CAUSES + (messages.SNAPSHOT_DAMAGE if finding else ())
-    if cause := _match(causes, _beginning(before, messages.STORAGE_WARNINGS), fatal=True):
+    if cause := _match(causes, _entries_starting_with(before, messages.STORAGE_WARNINGS), fatal=True):
         return cause
-    if any(words in ending[0].text for words in messages.CONSEQUENCES) and not _beginning(
+    if any(words in ending[0].text for words in messages.CONSEQUENCES) and not _entries_starting_with(
         before, messages.STARTS
     ):
         return None
@@ -110,14 +113,14 @@ def is_etcd_log(text: str) -> bool:
 
 
 def last_error(text: str) -> str | None:
-    """Return the line with which etcd ended, known or not, without its caller and its stack trace."""
-    _, ending = _split_at_end(_parse(text))
+    """Return the error with which etcd exited, known or not, without caller and stack trace; None if there is none."""
+    _, ending = _split_at_exit(_parse(text))
     return _shorten(ending[0].text) if ending else None
 
 
 def last_lines(text: str, count: int = 5) -> list[str]:
-    """Return the last meaningful lines for people. Lines that follow a fatal line are left out."""
-    before, ending = _split_at_end(_parse(text))
+    """Return the last distinct log lines, shortened for display. Lines that follow a fatal line are left out."""
+    before, ending = _split_at_exit(_parse(text))
     lines: list[str] = []
     for entry in reversed([*before, *ending[:1]]):
         if len(lines) >= count:
@@ -128,8 +131,8 @@ def last_lines(text: str, count: int = 5) -> list[str]:
     return lines[::-1]
 
 
-def _split_at_end(entries: list[_Entry]) -> tuple[list[_Entry], list[_Entry]]:
-    """Return the last process's entries before its end, and the entries with which it ended."""
+def _split_at_exit(entries: list[_Entry]) -> tuple[list[_Entry], list[_Entry]]:
+    """Split the log of the last etcd process into the entries before its first fatal entry, and the fatal entries."""
     starts = [
         i for i, entry in enumerate(entries) if entry.level and entry.message.startswith(messages.STARTS)
     ]
@@ -141,32 +144,37 @@ def _split_at_end(entries: list[_Entry]) -> tuple[list[_Entry], list[_Entry]]:
 
 
 def _log_without_identity(entries: list[_Entry]) -> LogFinding | None:
-    """etcd 3.7 reads a log without its first records as that of member 0, and then crashes on a nil pointer."""
-    if any(entry.member_id == "0" for entry in _beginning(entries, [messages.RESTART])):
+    """Detect a write-ahead log that lacks its first records.
+
+    etcd 3.7 then restarts as member 0, and crashes on a nil pointer.
+    """
+    if any(entry.member_id == "0" for entry in _entries_starting_with(entries, [messages.RESTART])):
         return LogFinding(Trouble.DAMAGED_LOG, f"{messages.RESTART}: local-member-id 0", fatal=True)
     return None
 
 
 def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
-    """Find the most specific trouble among the warnings that are still current."""
-    until_signal = takewhile(lambda entry: not _begins(entry, messages.SIGNALS), entries)
+    """Return the most specific problem among the warnings that a running member has logged since it last recovered."""
+    until_signal = takewhile(lambda entry: not _starts_with(entry, messages.SIGNALS), entries)
     logged = [entry for entry in until_signal if entry.level]
-    recoveries = [i for i, entry in enumerate(logged) if _begins(entry, messages.RECOVERIES)]
+    recoveries = [i for i, entry in enumerate(logged) if _starts_with(entry, messages.RECOVERIES)]
     current = logged[recoveries[-1] + 1 if recoveries else 0 :][-_CURRENT_ENTRIES:]
-    peers = _beginning(current, messages.PEER_WARNINGS)
+    peers = _entries_starting_with(current, messages.PEER_WARNINGS)
     if finding := _match(messages.PEER_CAUSES, peers, fatal=False):
         return finding
     for message in messages.RUNNING:
-        # etcd logs the same line about a database that is only slow to open, and then goes on.
+        # etcd also logs this line if the database is only slow to open, but then more lines follow.
         candidates = current[-2:] if message.trouble is Trouble.DATA_LOCKED else current
-        if found := _beginning(candidates, [message.phrase]):
+        if found := _entries_starting_with(candidates, [message.phrase]):
             return LogFinding(message.trouble, _shorten(found[-1].message), fatal=False)
     certificates = [cause for cause in messages.PEER_CAUSES if cause.trouble is Trouble.CERTIFICATE]
-    if finding := _match(certificates, _beginning(current, messages.PEER_REJECTIONS), fatal=False):
+    if finding := _match(
+        certificates, _entries_starting_with(current, messages.PEER_REJECTIONS), fatal=False
+    ):
         return finding
     if peers:
         return LogFinding(Trouble.PEERS_UNREACHABLE, _shorten(peers[-1].error or peers[-1].text), fatal=False)
-    if drifts := _beginning(current, messages.CLOCK_WARNINGS):
+    if drifts := _entries_starting_with(current, messages.CLOCK_WARNINGS):
         return LogFinding(Trouble.CLOCK, _shorten(drifts[-1].text), fatal=False)
     return None
 
@@ -177,18 +185,18 @@ def _match(table: Iterable[Message], entries: Sequence[_Entry], *, fatal: bool) 
         for entry, text, context in texts:
             match = _pattern(message.phrase).search(text)
             if match and (not message.within or any(words in context for words in message.within)):
-                # Whoever mends the environment needs the path, the address or the flag beside the phrase.
+                # To repair the environment, the reader needs the path, address or flag in the rest of the line.
                 about_data = message.trouble in messages.CURED_BY_REPLACEMENT
                 quote = match[0] if about_data else entry.error or text
                 return LogFinding(message.trouble, _shorten(quote), fatal)
     return None
 
 
-def _beginning(entries: Iterable[_Entry], phrases: Sequence[str]) -> list[_Entry]:
-    return [entry for entry in entries if entry.level and _begins(entry, phrases)]
+def _entries_starting_with(entries: Iterable[_Entry], phrases: Sequence[str]) -> list[_Entry]:
+    return [entry for entry in entries if entry.level and _starts_with(entry, phrases)]
 
 
-def _begins(entry: _Entry, phrases: Sequence[str]) -> bool:
+def _starts_with(entry: _Entry, phrases: Sequence[str]) -> bool:
     return any(_pattern(phrase).match(entry.message) for phrase in phrases)
 
 
@@ -200,7 +208,7 @@ def _pattern(phrase: str) -> re.Pattern[str]:
 
 
 def _shorten(text: str) -> str:
-    """Make one printable line. A Go error has its cause at the end, so the middle is left out."""
+    """Shorten text to one printable line. A Go error has its cause at the end, so the middle is left out."""
     line = " ".join("".join(c if c.isprintable() else " " for c in _COLOUR.sub("", text)).split())
     return line if len(line) <= _WIDTH else f"{line[:80]} ... {line[85 - _WIDTH :]}"
 
@@ -208,21 +216,21 @@ def _shorten(text: str) -> str:
 def _parse(text: str) -> list[_Entry]:
     # Not splitlines(): that also splits at characters which a key may contain unescaped.
     lines = [line for raw in text.split("\n") if (line := raw.rstrip())]
-    if lines and lines[0].endswith("}") and not _logged(lines[0]):
+    if lines and lines[0].endswith("}") and not _parse_logger_line(lines[0]):
         del lines[0]  # the rest of a line that began before the tail
     entries: list[_Entry] = []
     plain: list[str] = []
     for line in lines:
-        if entry := _logged(line):
-            entries += [*_unlogged(plain), entry]
+        if entry := _parse_logger_line(line):
+            entries += [*_parse_plain_lines(plain), entry]
             plain = []
         else:
             plain.append(line)
-    return entries + _unlogged(plain)
+    return entries + _parse_plain_lines(plain)
 
 
-def _unlogged(lines: list[str]) -> list[_Entry]:
-    """Parse consecutive lines that no logger wrote. An error is a crash only if a stack or the usage follows."""
+def _parse_plain_lines(lines: list[str]) -> list[_Entry]:
+    """Parse consecutive lines that no logger wrote. An error is a crash only if a stack trace or usage text follows."""
     end = next((i for i, line in enumerate(lines) if _AFTER_CRASH.match(line)), len(lines))
     stack = list(takewhile(lambda line: not _AFTER_CRASH.match(line), lines[end + 1 :]))
     entries: list[_Entry] = []
@@ -238,7 +246,7 @@ def _unlogged(lines: list[str]) -> list[_Entry]:
     return entries
 
 
-def _logged(line: str) -> _Entry | None:
+def _parse_logger_line(line: str) -> _Entry | None:
     """Parse a line of one of etcd's loggers."""
     if line.startswith("{"):
         fields = _json_strings(line)

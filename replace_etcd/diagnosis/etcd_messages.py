@@ -1,8 +1,8 @@
-"""What etcd 3.4 to 3.7 says when a member cannot run, and which trouble each message shows.
+"""The messages that etcd 3.4 to 3.7 logs when a member cannot run, and the problem that each message indicates.
 
-A phrase is written as in the source of etcd, bbolt or raft, with Go's format verbs. In each table the first match
-wins. A message that only names the failed step ("failed to open database", "discovery failed") is not listed: such
-a wrapper does not tell damaged data from a full volume, and a wrong "damaged" deletes intact data.
+A phrase is written as in the source of etcd, bbolt or raft, with Go's format verbs. In each table the first match wins.
+A message that only names the failed operation ("failed to open database", "discovery failed") is not listed: it does
+not distinguish damaged data from a full volume, and a wrong diagnosis of damage deletes intact data.
 """
 
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from enum import StrEnum, auto
 
 
 class Trouble(StrEnum):
-    """Why a member does not run, or takes no part in its cluster."""
+    """A problem, found in the log, that keeps a member from running or from taking part in its cluster."""
 
     # A new member with an empty data directory cures these.
     DAMAGED_LOG = auto()
@@ -21,7 +21,7 @@ class Trouble(StrEnum):
     REMOVED = auto()
     DATA_DIFFERS = auto()
 
-    # A new member would meet the same.
+    # A new member would have the same problem.
     CONFIGURATION = auto()
     CERTIFICATE = auto()
     PERMISSION = auto()
@@ -53,14 +53,14 @@ CURED_BY_REPLACEMENT = frozenset(
 
 @dataclass(frozen=True)
 class Message:
-    """One phrase, and the trouble that it shows."""
+    """A phrase in etcd's log, and the problem that the phrase indicates."""
 
     trouble: Trouble
     phrase: str
     within: tuple[str, ...] = ()
-    """An ambiguous phrase counts only if the line or the stack of the crash also contains one of these."""
+    """If set, the phrase counts only if the line or the crash's stack trace also contains one of these texts."""
     from_etcd: bool = True
-    """False for the words of the operating system and of Go, which vary with the build."""
+    """False for messages of the operating system and of Go, which vary with the build."""
 
 
 def _etcd(trouble: Trouble, *phrases: str, within: tuple[str, ...] = ()) -> tuple[Message, ...]:
@@ -75,7 +75,7 @@ _CERTIFICATE_FILES = (".crt:", ".key:", ".pem:", ".cer:", ".cert:")
 _READING_THE_LOG = ("read WAL", "repair WAL", "read wal error", "WAL error", "/wal.(*WAL).ReadAll")
 _OPENING_THE_DATABASE = ("open database",)
 _BBOLT = ("bbolt.", "bbolt/")
-# Later, a fault of the program is as likely as a damaged page.
+# After the start, a crash in bbolt is as likely to be a bug as a damaged page.
 _BBOLT_AT_START = ("bbolt.Open", "bbolt.(*DB).freepages")
 
 STORAGE_CAUSES = (
@@ -105,7 +105,7 @@ STORAGE_CAUSES = (
         "thread exhaustion",
     ),
 )
-"""The operating system's reasons for which intact files cannot be read or written."""
+"""Errors of the operating system that keep etcd from reading or writing intact files."""
 
 PEER_CAUSES = (
     *_system(
@@ -139,7 +139,7 @@ PEER_CAUSES = (
 SNAPSHOT_DAMAGE = _etcd(
     Trouble.DAMAGED_SNAPSHOT, "snap: crc mismatch", "snap: empty snapshot", "corrupted snapshot file"
 )
-"""etcd skips a damaged snapshot file with a warning, and ends only if its log no longer reaches back far enough."""
+"""etcd skips a damaged snapshot file with a warning, and exits only if its write-ahead log cannot fill the gap."""
 
 _ENVIRONMENT = (
     *_system(
@@ -296,7 +296,7 @@ _DATA = (
 )
 
 FATAL = (*_ENVIRONMENT, *_DATA)
-"""What is looked for in the lines with which etcd ends. The environment comes first: it wins over the data."""
+"""The phrases to search for in fatal lines. Problems of the environment come first, so they win over data damage."""
 
 EXITS = (
     "failed to verify flags",
@@ -304,7 +304,7 @@ EXITS = (
     "the member has been permanently removed from the cluster",
     "failed to bootstrap; discovery token was already used",
 )
-"""etcd ends after a message or an error that begins like this, although the level is only warning or error."""
+"""Prefixes of messages and errors after which etcd exits, although their level is only warning or error."""
 
 STORAGE_WARNINGS = (
     "failed to preallocate space when creating a new WAL",
@@ -320,10 +320,10 @@ STORAGE_WARNINGS = (
     "cannot read file",
     "corrupted snapshot file",
 )
-"""How the warnings begin whose cause etcd leaves out of its fatal line, which then reads like damage."""
+"""Prefixes of warnings that contain the real cause. etcd's fatal line omits the cause, and reads like data damage."""
 
 CONSEQUENCES = ("wal: file not found", "failed to repair WAL")
-"""Fatal lines that may follow from such a warning: they show damage only in a log that is read from its start."""
+"""Fatal lines that a storage warning can cause. They prove damage only if the log was read from the process's start."""
 
 PEER_WARNINGS = (
     "prober detected unhealthy status",
@@ -336,10 +336,10 @@ PEER_WARNINGS = (
     "could not get cluster response",
     "failed to resolve URL Host",
 )
-"""How the warnings begin with which a member reports a failed connection to a peer."""
+"""Prefixes of the warnings with which a member reports a failed connection to a peer."""
 
 PEER_REJECTIONS = ("rejected connection on peer endpoint",)
-"""Early releases log only "rejected connection", which may as well be about a client."""
+"""Early releases log only "rejected connection", which is not listed because it may be about a client."""
 
 RUNNING = (
     *_etcd(
@@ -370,7 +370,7 @@ RUNNING = (
         "mismatched hashes %d and %d for revision %d",
     ),
 )
-"""How the lines begin with which a running member reports trouble. A healthy member logs most of them about a peer."""
+"""Prefixes of the lines with which a running member reports a problem. Healthy members log most of them about peers."""
 
 CLOCK_WARNINGS = ("prober found high clock drift", "the clock difference against peer")
 
@@ -380,7 +380,7 @@ STARTS = ("Running: ", "etcd Version: ", "configuring peer listeners")
 RESTART = "restarting local member"
 
 SIGNALS = ("received signal; shutting down", "received %v signal, shutting down")
-"""From here on etcd cancels its own connections and lookups, and warns of each."""
+"""After one of these messages, etcd cancels its own connections and lookups, and logs a warning for each."""
 
 RECOVERIES = ("ready to serve client requests", "published local member", "raft.node: %x elected leader")
 """After one of these messages, earlier warnings about peers are out of date."""

@@ -1,4 +1,7 @@
-"""What Kubernetes and etcd say about the members of one etcd. `collect.py` reads it, and `judge.py` interprets it."""
+"""The facts from Kubernetes and etcd about the members of one etcd cluster.
+
+`collect.py` reads this evidence, and `judge.py` interprets it.
+"""
 
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -11,7 +14,7 @@ from replace_etcd.models.plan import Member
 
 @dataclass(frozen=True)
 class NodeEvidence:
-    """The node of a pod; for a pod without one, the only node that can use its volume."""
+    """The state of a pod's node. For an unscheduled pod, the state of the only node that can use the pod's volume."""
 
     name: str
     is_ready: bool = True
@@ -21,48 +24,48 @@ class NodeEvidence:
 
 @dataclass(frozen=True)
 class Logs:
-    """The last lines that one container has written; empty where there are none."""
+    """The last log lines of one container. A field is empty if there are no such lines."""
 
     current: str = ""
-    """Of the run that is under way, or that ended last."""
+    """The log of the running container, or of the run that ended last."""
     previous: str = ""
     recent: str = ""
-    """Of the last seconds: a process that hangs writes nothing, while one that lacks its peers keeps complaining."""
+    """The log of the last seconds: a hung process logs nothing, but a member without peers keeps logging warnings."""
     unread: str = ""
-    """Why the log could not be read, in the words of the API server."""
+    """The error that kept the log from being read; empty if the log was read."""
 
     @property
     def is_forbidden(self) -> bool:
-        """Whether the worker lacks the right to read it."""
+        """Whether the worker lacks the permission to read the log."""
         return self.unread.startswith("403 ")
 
 
 @dataclass(frozen=True)
 class MemberEvidence:
-    """One pod of the StatefulSet, and its member."""
+    """The evidence about one replica of the StatefulSet and its etcd member."""
 
     name: str
     container: str
     pod: Object | None
     answer: CommandOutcome[MemberStatus] | None = None
-    """The member's own view; None if the member was not asked."""
-    is_held: bool = False
-    """Whether the member lists the members although it gives no status, as during a defragmentation."""
+    """The outcome of `etcdctl endpoint status` in the pod; None if the command was not attempted."""
+    is_database_locked: bool = False
+    """Whether `member list` works while `endpoint status` does not, as during a defragmentation."""
     node: NodeEvidence | None = None
     claims: list[Object] = field(default_factory=list)
     events: list[Object] = field(default_factory=list)
-    """The warnings about this pod, or about its creation if there is no pod; the newest last."""
+    """The warning Events about the pod, or about its creation if there is no pod; the newest last."""
     logs: Logs = Logs()
-    """Of the init container that fails, if there is one; otherwise of the etcd container."""
+    """The logs of the failing init container, if there is one; otherwise the logs of the etcd container."""
 
     @property
     def status(self) -> MemberStatus | None:
-        """What the member says about itself, if it answered."""
+        """The status that the member reported; None if it did not answer."""
         return self.answer.value if self.answer else None
 
     @property
     def container_status(self) -> Object:
-        """What the kubelet says about the etcd container; empty before the kubelet has seen the pod."""
+        """The etcd container's entry in `containerStatuses`; empty before the kubelet has seen the pod."""
         statuses = self._pod_status.get("containerStatuses") or []
         return next((status for status in statuses if status["name"] == self.container), {})
 
@@ -73,13 +76,13 @@ class MemberEvidence:
 
     @property
     def could_not_be_asked(self) -> bool:
-        """Whether the member may serve although it gave no status: a refused exec says nothing about a member."""
+        """Whether the member may be healthy although it gave no status, for example because the exec was refused."""
         may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
         was_asked = self.answer is not None and self.answer.kind in (
             OutcomeKind.OK,
             OutcomeKind.NOT_REACHABLE,
         )
-        return may_run and (self.is_held or not was_asked)
+        return may_run and (self.is_database_locked or not was_asked)
 
     @property
     def unfinished_init_container(self) -> Object:
@@ -97,26 +100,26 @@ class MemberEvidence:
 
 @dataclass(frozen=True)
 class MajorityView:
-    """What the members that follow one leader say about the whole cluster; None where that is not known."""
+    """The member list, alarms and data hashes that the majority reports; a field is None if it is not known."""
 
     members: list[Member] | None = None
     alarms: list[Alarm] | None = None
     hashes: dict[str, HashKv] | None = None
-    """By pod, all at the same revision."""
+    """The result of `endpoint hashkv` by pod name, all at the same revision."""
     why_no_hashes: str = ""
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """Everything that a diagnosis rests on."""
+    """All the evidence on which the diagnosis of one etcd cluster is based."""
 
     stateful_set: Object
     members: list[MemberEvidence]
     now: datetime
-    """By the API server's clock."""
+    """The current time according to the API server."""
     majority: MajorityView = MajorityView()
 
     @property
     def statuses(self) -> dict[str, MemberStatus]:
-        """By pod, what each member that answered says about itself."""
+        """The status of each member that answered, by pod name."""
         return {member.name: member.status for member in self.members if member.status}

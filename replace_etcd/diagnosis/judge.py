@@ -1,10 +1,15 @@
-"""From evidence to a diagnosis: which members have failed, why, and whether a replacement cures that; pure."""
+"""Derives a diagnosis from evidence, without I/O: which members have failed, why, and whether a replacement helps."""
 
 from collections.abc import Mapping
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
-from replace_etcd.diagnosis.majority import have_different_data, largest_following, proved_wrong, why_outside
+from replace_etcd.diagnosis.majority import (
+    have_different_data,
+    largest_group_with_leader,
+    members_with_wrong_data,
+    why_outside,
+)
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
@@ -15,7 +20,7 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
 
-NO_QUORUM = "without a quorum this is a recovery from data loss, not a replacement: see docs/restore.md"
+NO_QUORUM = "a member cannot be replaced without a quorum; to restore the cluster, see docs/restore.md"
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 CONCLUSIONS = {
     Cure.REPLACE: "A replacement cures this.",
@@ -25,22 +30,22 @@ CONCLUSIONS = {
 }
 CONCLUSIONS_BY_CAUSE = {
     Cause.NODE_DOWN: "A replacement cures this, once somebody confirms that the machine is off.",
-    Cause.UNKNOWN_ERROR: "A replacement may cure this; the old data is kept until the new member has a vote.",
+    Cause.UNKNOWN_ERROR: "A replacement may cure this; the old data is kept until the new member is a voter.",
     Cause.UNEXPLAINED: "A replacement may cure this.",
-    Cause.NOT_PROMOTED: "A replacement continues from there.",
-    Cause.NEWER_DATA: "A replacement would delete that data.",
+    Cause.NOT_PROMOTED: "A replacement continues with its promotion.",
+    Cause.NEWER_DATA: "A replacement would delete the newer data.",
 }
 
 
 def diagnose(evidence: Evidence) -> EtcdDiagnosis:
-    """Return the diagnosis of one etcd."""
-    following = largest_following(evidence.statuses)
+    """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
+    following = largest_group_with_leader(evidence.statuses)
     unasked = [member for member in evidence.members if _is_ready_and_unasked(member)]
     if len(following) + len(unasked) < quorum(len(evidence.members)):
         return _without_majority(evidence, following)
-    wrong = proved_wrong(evidence, following)
+    wrong = members_with_wrong_data(evidence, following)
     failed = [
-        described(finding, member, evidence.stateful_set)
+        diagnose_member(finding, member, evidence.stateful_set)
         for member in evidence.members
         if (finding := wrong.get(member.name) or _why_failed(member, evidence, following))
     ]
@@ -53,7 +58,7 @@ def diagnose(evidence: Evidence) -> EtcdDiagnosis:
 
 
 def _is_ready_and_unasked(member: MemberEvidence) -> bool:
-    """A survey of many etcds takes a Ready pod on a Ready node for a healthy member."""
+    """Whether the member counts as healthy without a status: a survey does not query a Ready pod on a Ready node."""
     return member.answer is None and is_ready(member.pod) and (member.node is None or member.node.is_ready)
 
 
@@ -67,7 +72,7 @@ def _why_failed(
     if _is_ready_and_unasked(member):
         return None
     finding = why_not_started(member) or _why_started_member_is_silent(member, evidence)
-    # A pod without a member fails in many ways, some of which say nothing about what a new member would meet.
+    # A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member.
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)
     if _is_removed(member, evidence, following) and could_start and finding.cause is not Cause.NODE_DOWN:
         return Finding(Cause.REMOVED, "has no member: it was removed from the cluster")
@@ -75,13 +80,15 @@ def _why_failed(
     if finding.cause is Cause.REMOVED and any(
         each.started and belongs_to(each, member.name) for each in listed
     ):
-        # The data may be of an earlier member of this name; but etcd takes any 403 of a proxy for a removal, too.
-        return Finding(Cause.UNKNOWN_ERROR, f"{finding.text}, although the majority lists it")
+        # The data may belong to an earlier member of this name, but etcd also logs a proxy's 403 as a removal.
+        return Finding(
+            Cause.UNKNOWN_ERROR, f"{finding.text}, although it is still in the majority's member list"
+        )
     return finding
 
 
 def _why_started_member_is_silent(member: MemberEvidence, evidence: Evidence) -> Finding:
-    if member.is_held:
+    if member.is_database_locked:
         return Finding(Cause.BUSY, "gives no status: its database is locked, as during a defragmentation")
     finding = why_silent(member, evidence.now)
     if finding.cause is Cause.HANGS and member.could_not_be_asked:
@@ -91,7 +98,7 @@ def _why_started_member_is_silent(member: MemberEvidence, evidence: Evidence) ->
 
 
 def _is_removed(member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]) -> bool:
-    """Whether the majority lists fewer members than there are pods, and none of those that it lists is this pod's."""
+    """Whether the pod's member was removed: the member list has fewer entries than there are pods, and none for it."""
     listed = evidence.majority.members
     if listed is None or len(listed) >= len(evidence.members):
         return False
@@ -99,8 +106,8 @@ def _is_removed(member: MemberEvidence, evidence: Evidence, following: Mapping[s
     return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
 
 
-def described(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
-    """Return the diagnosis of one member: the finding, and the way out that its cause has."""
+def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
+    """Return the diagnosis of one member: the finding, with the remedy for its cause."""
     return MemberDiagnosis(
         pod=member.name,
         cause=finding.cause,
@@ -122,22 +129,25 @@ def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDia
     cure = worst.cause.cure
     conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause, CONCLUSIONS[cure])
     if len(failed) > 1 and cure is Cure.REPLACE:
-        conclusion = "They have the quorum, and one member at a time can be replaced."
+        conclusion = "They form a quorum, so the failed members can be replaced one at a time."
     summary = " ".join([*_sentences(failed), f"The other {_number(healthy)} are healthy.", conclusion])
     return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out)
 
 
 def _without_majority(evidence: Evidence, following: Mapping[str, MemberStatus]) -> EtcdDiagnosis:
-    """The quorum is lost only if the members that could not be asked would not restore it."""
+    """Diagnose a cluster in which no majority was seen to follow one leader.
+
+    The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
+    """
     failed = [
-        described(finding, member, evidence.stateful_set)
+        diagnose_member(finding, member, evidence.stateful_set)
         for member in evidence.members
-        # Without a majority, nobody can prove a member wrong that answers.
+        # Without a majority there is no reference, so a member that answers is not counted as failed.
         if not member.status and (finding := _why_failed(member, evidence, following))
     ]
     needed, total = quorum(len(evidence.members)), len(evidence.members)
     not_asked = sum(member.could_not_be_asked or _is_ready_and_unasked(member) for member in evidence.members)
-    # A leader steps down when it has lost its quorum, so a member that follows another one vouches for a quorum.
+    # A leader steps down when it loses its quorum, so a member that still follows another member indicates a quorum.
     leaders = {status.leader_id for status in following.values()}
     is_led_from_outside = bool(leaders) and leaders.isdisjoint(
         each.member_id for each in evidence.statuses.values()
@@ -158,17 +168,22 @@ def _without_majority(evidence: Evidence, following: Mapping[str, MemberStatus])
 
 
 def _explains_alarm(evidence: Evidence, wrong: Mapping[str, Finding]) -> bool:
-    """A leader raises the alarm for whoever has another hash than the leader, even if the leader is wrong."""
-    return bool(wrong) and have_different_data(evidence, largest_following(evidence.statuses))
+    """Whether a member with wrong data explains a CORRUPT alarm, whichever member the alarm names.
+
+    The leader raises the alarm for every member whose hash differs from its own, even if the leader's data is wrong.
+    """
+    return bool(wrong) and have_different_data(evidence, largest_group_with_leader(evidence.statuses))
 
 
 def _problem_of_survivors(
     evidence: Evidence, survivors: Mapping[str, MemberStatus], *, explains_alarm: bool
 ) -> tuple[str, WayOut] | None:
-    """Return what is wrong with the members that would stay, and its way out; None if nothing is."""
+    """Return the problem of the members that a replacement would keep, and its remedy; None if they are healthy."""
     if have_different_data(evidence, survivors):
-        text = f"The data of {' and '.join(survivors)} differs, and no majority shows which is right."
-        return text, WayOut(sentence="a new member could copy a corrupt one: see docs/restore.md")
+        text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
+        return text, WayOut(
+            sentence="do not replace a member, because the new member could copy corrupt data: see docs/restore.md"
+        )
     pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
     alarms = [
         alarm
@@ -180,7 +195,9 @@ def _problem_of_survivors(
     named = ", ".join(f"{alarm.alarm} of {pods[alarm.member_id]}" for alarm in alarms)
     sentence = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
     if any(alarm.alarm == CORRUPT for alarm in alarms):
-        sentence = "the hashes show no member that differs: find out why the alarm was raised, then disarm it"
+        sentence = (
+            "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
+        )
     return f"etcd refuses writes because of an alarm: {named}.", WayOut(sentence=sentence)
 
 

@@ -1,7 +1,7 @@
-"""Which members form the majority, and which member that answers they prove wrong; pure.
+"""Finds the members that form the majority, and the members that answer but disagree with it. Does no I/O.
 
-Only a majority that follows one leader is the truth. A member outside of it, or with other data than the rest of it,
-has failed even if it is healthy by its own account.
+Only a majority that follows one leader is authoritative. A member outside the majority, or with different data, counts
+as failed even if it reports itself as healthy.
 """
 
 from collections import Counter, defaultdict
@@ -17,7 +17,7 @@ from replace_etcd.models.etcd_diagnosis import Cause
 Statuses = Mapping[str, MemberStatus]
 
 
-def largest_following(statuses: Statuses) -> dict[str, MemberStatus]:
+def largest_group_with_leader(statuses: Statuses) -> dict[str, MemberStatus]:
     """Return, by pod, the largest group of members that follow the same leader in the same cluster."""
     groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
     for pod, status in statuses.items():
@@ -44,13 +44,15 @@ def why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuses
         return Finding(
             Cause.NEWER_DATA, f"{text}, and has more data (revision {status.revision}, not {revision})"
         )
-    return Finding(Cause.OTHER_CLUSTER, f"{text}; what clients wrote to it is not in the majority's data")
+    return Finding(
+        Cause.OTHER_CLUSTER, f"{text}; the majority does not have the data that clients wrote to this member"
+    )
 
 
-def proved_wrong(evidence: Evidence, majority: Statuses) -> dict[str, Finding]:
-    """Return, by pod, the voters whose data differs from that of a majority, or that an alarm CORRUPT names."""
+def members_with_wrong_data(evidence: Evidence, majority: Statuses) -> dict[str, Finding]:
+    """Return, by pod, the voters whose data differs from the majority's data, or that have a CORRUPT alarm."""
     needed = quorum(len(evidence.members))
-    fingerprints, what = _fingerprints(evidence, majority)
+    fingerprints, measure = _fingerprints(evidence, majority)
     alarmed = {alarm.member_id for alarm in evidence.majority.alarms or [] if alarm.alarm == CORRUPT}
     if len(set(fingerprints.values())) > 1:
         usual, count = Counter(fingerprints.values()).most_common(1)[0]
@@ -58,16 +60,17 @@ def proved_wrong(evidence: Evidence, majority: Statuses) -> dict[str, Finding]:
         alarm = ", alarm CORRUPT" if alarmed else ""
         return {
             pod: Finding(
-                Cause.DIFFERENT_DATA, f"has other data than the majority ({what} {own}, not {usual}{alarm})"
+                Cause.DIFFERENT_DATA,
+                f"has other data than the majority ({measure} {own}, not {usual}{alarm})",
             )
             for pod, own in fingerprints.items()
-            # Releases of etcd have differed in what they hash.
+            # Hashes are comparable only within one etcd version, because releases differ in which data they hash.
             if own != usual and count >= needed and majority[pod].version in versions
         }
     named = [pod for pod, status in majority.items() if status.member_id in alarmed]
     if len(named) != 1 or len(majority) - 1 < needed:
         return {}
-    text = "is named by the alarm CORRUPT, under which etcd refuses reads and writes"
+    text = "has a CORRUPT alarm, which makes etcd refuse reads and writes"
     return {named[0]: Finding(Cause.DIFFERENT_DATA, text)}
 
 
@@ -77,10 +80,10 @@ def have_different_data(evidence: Evidence, pods: Statuses) -> bool:
 
 
 def _fingerprints(evidence: Evidence, statuses: Statuses) -> tuple[dict[str, Hashable], str]:
-    """Return, by pod, a value that is equal for equal data, and the name of that value.
+    """Return, by pod, a value that is equal for equal data, and the name of that value: "hashkv" or "revision".
 
-    A member that has lost its newest writes cannot hash the others' revision. But members that have applied the same
-    Raft entries must have the same revision.
+    A member that has lost its newest writes cannot compute a hash at the other members' revision. The revisions are
+    compared in that case, because members that have applied the same Raft entries must have the same revision.
     """
     if hashes := evidence.majority.hashes:
         return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"

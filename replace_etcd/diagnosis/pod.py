@@ -1,7 +1,7 @@
-"""Why a member does not answer, by what Kubernetes says about its pod, node and volumes; pure.
+"""Finds why an etcd container has not started, from the state of its pod, node and volumes. Does no I/O.
 
-The questions follow the life of a pod: created, scheduled, admitted by the kubelet, initialized, started. If the
-etcd container has started, `process.py` goes on.
+The checks follow the lifecycle of a pod: created, scheduled, admitted by the kubelet, initialized, started.
+`process.py` diagnoses a container that has started.
 """
 
 from dataclasses import dataclass
@@ -28,12 +28,12 @@ CREATION_EVENTS = {
     "FailedCreatePodSandBox": (Cause.NETWORK, "its sandbox cannot be created"),
     "NetworkNotReady": (Cause.NETWORK, "the node's network is not ready"),
 }
-"""Why a container stays in ContainerCreating; any other warning is quoted as well."""
+"""The Event reasons that explain why a container stays in ContainerCreating. Other warnings are quoted as they are."""
 
 
 @dataclass(frozen=True)
 class Finding:
-    """A cause, and the clause that says it after the pod's name."""
+    """The cause of a member's failure, and its description: a clause that follows the pod's name in a sentence."""
 
     cause: Cause
     text: str
@@ -41,10 +41,12 @@ class Finding:
 
 
 def why_not_started(member: MemberEvidence) -> Finding | None:
-    """Return what keeps the etcd container from running; None if it runs, or has run and ended."""
+    """Return why the etcd container cannot start; None if it is running, or has run and exited."""
     if member.node and not member.node.is_ready:
         state = "was deleted" if member.node.is_deleted else "is not Ready"
-        return Finding(Cause.NODE_DOWN, f"is lost with its node: {member.node.name} {state}")
+        return Finding(
+            Cause.NODE_DOWN, f"is unavailable because its node is down: {member.node.name} {state}"
+        )
     if member.pod is None:
         why = (
             f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
@@ -87,11 +89,11 @@ def _unscheduled(member: MemberEvidence, pod: Object) -> Finding | None:
 
 
 def _rejected(pod: Object) -> Finding | None:
-    """The kubelet has evicted the pod, or has not admitted it; the StatefulSet creates it again and again."""
+    """Detect a pod that the kubelet has evicted or has not admitted. The StatefulSet keeps recreating such a pod."""
     status = pod.get("status") or {}
     if status.get("phase") != "Failed" or not status.get("reason"):
         return None
-    return Finding(Cause.REJECTED_BY_NODE, f"was ended by its node ({_reason_of(status)})")
+    return Finding(Cause.REJECTED_BY_NODE, f"was evicted or rejected by the kubelet ({_reason_of(status)})")
 
 
 def _initializing(member: MemberEvidence) -> Finding | None:
@@ -105,13 +107,16 @@ def _initializing(member: MemberEvidence) -> Finding | None:
     log = tuple(last_lines(member.logs.current or member.logs.previous))
     if ended and ended.get("exitCode"):
         said = f": {quoted(log[-1])}" if log else ""
-        text = f"does not start: its init container {name} fails ({ending_of(ended)}{said})"
+        text = f"does not start: its init container {name} fails ({describe_exit(ended)}{said})"
         return Finding(Cause.INIT_CONTAINER, text, log)
     return Finding(Cause.STARTING, f"waits for its init container {name}", log)
 
 
 def _waiting(member: MemberEvidence, status: Object) -> Finding | None:
-    """Every reason for waiting but the back-off after a crash is the kubelet's, and has nothing to do with the data."""
+    """Explain why a container is waiting; None if it has started or is in CrashLoopBackOff.
+
+    Every other waiting reason comes from the kubelet, and is unrelated to etcd's data.
+    """
     state = status.get("state") or {}
     if "running" in state or "terminated" in state:
         return None
@@ -127,14 +132,14 @@ def _waiting(member: MemberEvidence, status: Object) -> Finding | None:
     if reason not in BEING_CREATED:
         text = f"does not start: its container {status['name']} cannot be started ({_reason_of(waiting)})"
         return Finding(Cause.CONTAINER, text)
-    obstacles = [event for event in member.events if event.get("reason") not in _NO_OBSTACLES]
+    obstacles = [event for event in member.events if event.get("reason") not in _IRRELEVANT_EVENT_REASONS]
     if not obstacles:
         return Finding(Cause.STARTING, "is starting")
     cause, text = CREATION_EVENTS.get(obstacles[-1].get("reason", ""), (Cause.CONTAINER, "the kubelet warns"))
     return Finding(cause, f"does not start: {text} ({_reason_of(obstacles[-1])})")
 
 
-_NO_OBSTACLES = (
+_IRRELEVANT_EVENT_REASONS = (
     "FailedScheduling",
     "DNSConfigForming",
     "MissingClusterDNS",
@@ -142,11 +147,11 @@ _NO_OBSTACLES = (
     "Killing",
     "BackOff",
 )
-"""Warnings about an earlier stage of the pod, or that do not keep a container from starting."""
+"""Reasons of Events that concern an earlier stage of the pod, or that do not keep a container from starting."""
 
 
 def _pull_error(member: MemberEvidence) -> str:
-    """During the back-off, kubelets before 1.32 have the registry's words only in an Event."""
+    """Return the registry's error from the Events: during the back-off, kubelets before 1.32 report it only there."""
     failures = [event["message"] for event in member.events if event["message"].startswith("Failed to pull")]
     return quoted(failures[-1]) if failures else ""
 
@@ -155,14 +160,14 @@ def _reason_of(state: Object) -> str:
     return quoted(": ".join(state[key] for key in ("reason", "message") if state.get(key)))
 
 
-def ending_of(terminated: Object) -> str:
-    """Say how a container has ended, in the kubelet's words."""
+def describe_exit(terminated: Object) -> str:
+    """Format the reason and the exit code of a terminated container."""
     reason = terminated.get("reason", "")
     code = f"exit code {terminated.get('exitCode')}"
     return code if reason in ("", "Error", "Completed") else f"{reason}, {code}"
 
 
 def seconds_running(member: MemberEvidence, now: datetime) -> float:
-    """Return how long the etcd container has been running; infinity if the kubelet does not say."""
+    """Return how long the etcd container has been running; infinity if the kubelet reports no start time."""
     started = ((member.container_status.get("state") or {}).get("running") or {}).get("startedAt")
     return (now - datetime.fromisoformat(started)).total_seconds() if started else float("inf")

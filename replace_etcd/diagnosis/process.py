@@ -1,4 +1,4 @@
-"""Why an etcd process that has started does not answer, by its log and by how its container has ended; pure."""
+"""Finds why a started etcd process does not answer, from its log and its container's exit status. Does no I/O."""
 
 import re
 from dataclasses import replace
@@ -8,37 +8,37 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.evidence import Logs, MemberEvidence
-from replace_etcd.diagnosis.pod import Finding, ending_of, seconds_running
+from replace_etcd.diagnosis.pod import Finding, describe_exit, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 
 TROUBLES = {
-    Trouble.DAMAGED_LOG: (Cause.DAMAGED_DATA, "its log is damaged"),
+    Trouble.DAMAGED_LOG: (Cause.DAMAGED_DATA, "its write-ahead log is damaged"),
     Trouble.DAMAGED_DATABASE: (Cause.DAMAGED_DATA, "its database is damaged"),
     Trouble.DAMAGED_SNAPSHOT: (Cause.DAMAGED_DATA, "its snapshot is damaged or missing"),
     Trouble.DATA_LOST: (Cause.LOST_DATA, "its data is gone"),
-    Trouble.OTHER_CLUSTER: (Cause.OTHER_CLUSTER, "its data is of another cluster"),
+    Trouble.OTHER_CLUSTER: (Cause.OTHER_CLUSTER, "its data belongs to another cluster"),
     Trouble.REMOVED: (Cause.REMOVED, "its member was removed"),
     Trouble.DATA_DIFFERS: (Cause.DIFFERENT_DATA, "its data differs from that of its peers"),
     Trouble.CONFIGURATION: (Cause.CONFIGURATION, "etcd rejects its configuration"),
     Trouble.CERTIFICATE: (Cause.CERTIFICATE, "a certificate is not usable"),
-    Trouble.PERMISSION: (Cause.VOLUME, "etcd may not use its files"),
+    Trouble.PERMISSION: (Cause.VOLUME, "etcd lacks the permission to access its files"),
     Trouble.READ_ONLY_VOLUME: (Cause.VOLUME, "its volume is read-only"),
     Trouble.VOLUME_FULL: (Cause.VOLUME_FULL, "its volume is full"),
-    Trouble.DISK_ERROR: (Cause.VOLUME, "its disk fails"),
+    Trouble.DISK_ERROR: (Cause.VOLUME, "its disk has I/O errors"),
     Trouble.DATA_LOCKED: (Cause.VOLUME, "another process has locked its files"),
     Trouble.ADDRESS: (Cause.CONFIGURATION, "etcd cannot listen on its address"),
-    Trouble.NAME_RESOLUTION: (Cause.NETWORK, "a name cannot be resolved"),
+    Trouble.NAME_RESOLUTION: (Cause.NETWORK, "a host name cannot be resolved"),
     Trouble.PEERS_UNREACHABLE: (Cause.NETWORK, "its peers cannot be reached"),
-    Trouble.VERSION: (Cause.CONFIGURATION, "its version of etcd does not fit the cluster or the data"),
+    Trouble.VERSION: (Cause.CONFIGURATION, "its etcd version is incompatible with the cluster or the data"),
     Trouble.OUT_OF_MEMORY: (Cause.OUT_OF_MEMORY, "it runs out of memory"),
     Trouble.CLOCK: (Cause.NETWORK, "its clock differs from that of its peers"),
     Trouble.RESOURCE_LIMIT: (Cause.CONFIGURATION, "it exceeds a limit of the operating system"),
 }
-YOUNG_SECONDS = 30.0
-"""For so long after its start, a silent container may still be opening its data."""
-LOOP_SECONDS = 600.0
-"""The kubelet forgets earlier crashes of a container that has run for so long."""
+STARTUP_SECONDS = 30.0
+"""For this long after its start, a container that does not answer may still be opening its data."""
+CRASH_LOOP_SECONDS = 600.0
+"""The kubelet resets the crash back-off of a container that has run for this long."""
 SERVING = "ready to serve client requests"
 NOT_STARTED = ("StartError", "ContainerCannotRun")
 SIGNALS = (137, 143)
@@ -48,27 +48,29 @@ _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 
 
 def why_silent(member: MemberEvidence, now: datetime) -> Finding:
-    """Return why a member whose container runs, or has ended, does not answer."""
-    if not member.is_running and _previous_says_more(member.logs):
+    """Return why a member does not answer although its container is running or has run."""
+    if not member.is_running and _previous_log_is_more_informative(member.logs):
         member = replace(member, logs=replace(member.logs, current=member.logs.previous))
     logged = read_log(member.logs.current)
     if logged and logged.fatal:
-        return _of_log("crashes", logged)
-    return _running(member, now) if member.is_running else _ended(member, logged)
+        return _finding_from_log("crashes", logged)
+    return _diagnose_running(member, now) if member.is_running else _diagnose_exited(member, logged)
 
 
 def why_without_leader(member: MemberEvidence) -> Finding:
-    """Return why a member that answers follows no leader, or another one than the majority does."""
+    """Return why a member that answers does not follow the majority's leader."""
     symptom = "runs, but is cut off from the other members"
     logged = read_log(member.logs.recent)
-    finding = _of_log(symptom, logged) if logged else None
-    if finding and finding.cause.cure is Cure.REPAIR:  # a mismatch of cluster ids may be a stranger's
+    finding = _finding_from_log(symptom, logged) if logged else None
+    if (
+        finding and finding.cause.cure is Cure.REPAIR
+    ):  # a logged cluster ID mismatch may be about another process
         return finding
     return Finding(Cause.NETWORK, f"{symptom}: it does not follow their leader")
 
 
 def failed_probe(member: MemberEvidence) -> str:
-    """Return the field of the probe for which the kubelet restarts the etcd container; empty if there is none."""
+    """Return "livenessProbe" or "startupProbe" if the kubelet restarts etcd because that probe fails; otherwise ""."""
     kills = [event["message"] for event in member.events if event.get("reason") == "Killing"]
     found = [
         match[1]
@@ -78,25 +80,25 @@ def failed_probe(member: MemberEvidence) -> str:
     return f"{found[-1]}Probe" if found else ""
 
 
-def _previous_says_more(logs: Logs) -> bool:
-    """Whether the newest run has not got as far as the one before, because it was killed or has only just begun."""
+def _previous_log_is_more_informative(logs: Logs) -> bool:
+    """Whether the previous run's log is more informative, because the newest run was killed or has only just begun."""
     if SERVING in logs.current or last_error(logs.current):
         return False
     return bool(last_error(logs.previous)) or not (logs.current or is_etcd_log(logs.previous))
 
 
-def _of_log(symptom: str, logged: LogFinding) -> Finding:
+def _finding_from_log(symptom: str, logged: LogFinding) -> Finding:
     cause, text = TROUBLES[logged.trouble]
     return Finding(cause, f"{symptom}: {text} ({quoted(logged.quote)})")
 
 
-def _running(member: MemberEvidence, now: datetime) -> Finding:
+def _diagnose_running(member: MemberEvidence, now: datetime) -> Finding:
     symptom, logs = "runs, but does not answer", member.logs
     said = member.answer.words if member.answer else ""
     if _CERTIFICATE_ERROR.search(said):
         return Finding(Cause.CERTIFICATE, f"{symptom}: a certificate is not usable ({quoted(said)})")
     if logged := read_log(logs.recent):
-        return _of_log(symptom, logged)
+        return _finding_from_log(symptom, logged)
     return Finding(Cause.HANGS, symptom) if logs.unread else _hangs_or_starts(member, now)
 
 
@@ -105,51 +107,53 @@ def _hangs_or_starts(member: MemberEvidence, now: datetime) -> Finding:
     if (lines := last_lines(logs.current)) and not is_etcd_log(logs.current):
         text = f"runs, but its start script has not started etcd ({quoted(lines[-1])})"
         return Finding(Cause.STARTING, text, tuple(lines))
-    ended, age = _last_ending(member), seconds_running(member, now)
-    if SERVING not in logs.current and age < LOOP_SECONDS and _is_stopped_again_and_again(member, ended):
-        return _stopped_from_outside(member, ended)
-    if SERVING not in logs.current and age < YOUNG_SECONDS:
+    ended, age = _last_termination(member), seconds_running(member, now)
+    if SERVING not in logs.current and age < CRASH_LOOP_SECONDS and _was_killed_before_serving(member, ended):
+        return _diagnose_kill(member, ended)
+    if SERVING not in logs.current and age < STARTUP_SECONDS:
         return Finding(Cause.STARTING, "has just started, and does not answer yet")
     return Finding(Cause.HANGS, "hangs: its process runs, but does not answer")
 
 
-def _is_stopped_again_and_again(member: MemberEvidence, ended: Object) -> bool:
-    """Whether the run before this one was killed before it served, by the kernel or for a probe."""
+def _was_killed_before_serving(member: MemberEvidence, ended: Object) -> bool:
+    """Whether the previous run was killed before it served clients, for lack of memory or after a failed probe."""
     was_killed = ended.get("reason") == "OOMKilled" or bool(failed_probe(member))
     return was_killed and SERVING not in member.logs.previous
 
 
-def _ended(member: MemberEvidence, logged: LogFinding | None) -> Finding:
-    ended = _last_ending(member)
+def _diagnose_exited(member: MemberEvidence, logged: LogFinding | None) -> Finding:
+    ended = _last_termination(member)
     if ended.get("reason") in NOT_STARTED:
-        said = quoted(ended.get("message") or ending_of(ended))
+        said = quoted(ended.get("message") or describe_exit(ended))
         return Finding(Cause.CONTAINER, f"does not start: its command cannot be run ({said})")
     if ended.get("reason") == "OOMKilled":
-        return _stopped_from_outside(member, ended)
+        return _diagnose_kill(member, ended)
     error = last_error(member.logs.current)
     if failed_probe(member) and not error:
-        # A probe that needs the quorum fails for a member that lacks its peers, and then that is the cause.
-        return _of_log("is restarted by a probe", logged) if logged else _stopped_from_outside(member, ended)
-    return _ended_by_itself(member, ended, error)
+        # A probe that needs the quorum fails if the member cannot reach its peers. The log then has the real cause.
+        return (
+            _finding_from_log("is restarted by a probe", logged) if logged else _diagnose_kill(member, ended)
+        )
+    return _diagnose_crash(member, ended, error)
 
 
-def _ended_by_itself(member: MemberEvidence, ended: Object, error: str | None) -> Finding:
+def _diagnose_crash(member: MemberEvidence, ended: Object, error: str | None) -> Finding:
     log = member.logs.current
     lines = tuple(last_lines(log))
     if member.logs.unread:
-        how = f" ({ending_of(ended)})" if ended else ""
+        how = f" ({describe_exit(ended)})" if ended else ""
         return Finding(Cause.UNEXPLAINED, f"crashes{how}, and its log could not be read")
     if not error and (ended.get("exitCode") in SIGNALS or ended.get("reason") == "Unknown"):
-        # A signal says nothing about the data, but the next run will.
-        return Finding(Cause.STARTING, f"was killed ({ending_of(ended)}), and waits for its restart")
+        # An exit by signal is no evidence about the data; the log of the next run will be.
+        return Finding(Cause.STARTING, f"was killed ({describe_exit(ended)}), and waits for its restart")
     if not is_etcd_log(log):
         said = f": {quoted(lines[-1])}" if lines else ", without a log"
-        return Finding(Cause.CONTAINER, f"ends before etcd starts ({ending_of(ended)}{said})", lines)
-    said = quoted(error) if error else ending_of(ended)
-    return Finding(Cause.UNKNOWN_ERROR, f"crashes with an error that is not known ({said})", lines)
+        return Finding(Cause.CONTAINER, f"exits before etcd starts ({describe_exit(ended)}{said})", lines)
+    said = quoted(error) if error else describe_exit(ended)
+    return Finding(Cause.UNKNOWN_ERROR, f"crashes with an unrecognized error ({said})", lines)
 
 
-def _stopped_from_outside(member: MemberEvidence, ended: Object) -> Finding:
+def _diagnose_kill(member: MemberEvidence, ended: Object) -> Finding:
     if ended.get("reason") == "OOMKilled":
         return Finding(
             Cause.OUT_OF_MEMORY, f"is killed because it runs out of memory ({quoted('OOMKilled')})"
@@ -160,7 +164,7 @@ def _stopped_from_outside(member: MemberEvidence, ended: Object) -> Finding:
     return Finding(Cause.PROBE, f"is restarted by its {probe}" + (f" ({quoted(said[-1])})" if said else ""))
 
 
-def _last_ending(member: MemberEvidence) -> Object:
+def _last_termination(member: MemberEvidence) -> Object:
     status = member.container_status
     ended: Object = (status.get("state") or {}).get("terminated") or {}
     return ended or (status.get("lastState") or {}).get("terminated") or {}

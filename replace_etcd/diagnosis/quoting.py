@@ -1,4 +1,4 @@
-"""Quotes Kubernetes and etcd in a diagnosis, which is stored in histories and in the audit."""
+"""Makes messages of Kubernetes and etcd safe to quote in a diagnosis, which is stored in histories and in the audit."""
 
 import re
 
@@ -9,7 +9,7 @@ _PASSWORD = re.compile(
 
 
 def quoted(text: str) -> str:
-    """Return a tool's words in backticks: on one line, of a limited length, and without passwords."""
+    """Return a message of Kubernetes or etcd in backticks: on one line, truncated, and without passwords."""
     line = without_passwords(" ".join(text.replace("`", "'").split()))
     printable = "".join(character for character in line[:LONGEST_QUOTE] if character.isprintable())
     return f"`{printable}{'...' if len(line) > LONGEST_QUOTE else ''}`"

@@ -1,6 +1,6 @@
-"""Why a pod that a step waits for does not get there, and whether waiting can help.
+"""Diagnoses a pod that a step is waiting for, and decides whether further waiting can help.
 
-A wait uses the same evidence and the same judgement as the plan, so it ends with the words of Kubernetes or etcd.
+The evidence and the diagnosis are the same as in the preflight, so a failed wait quotes Kubernetes or etcd.
 """
 
 import time
@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from replace_etcd.cluster import NODE, POD, Object
 from replace_etcd.diagnosis.collect import collect_member, collect_node, now_of
 from replace_etcd.diagnosis.evidence import MemberEvidence
-from replace_etcd.diagnosis.judge import described
+from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.errors import CannotStart, NotYet, RecordGone
@@ -22,24 +22,24 @@ from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 DIAGNOSIS_SECONDS = 3.0
-"""The pause between two diagnoses, and before the first: most waits end sooner, and then cost no request."""
-CRASHES = {
+"""The interval between diagnoses, and the delay before the first. Most waits end sooner and cost no extra request."""
+RESTART_LIMITS = {
     **dict.fromkeys((Cause.CONFIGURATION, Cause.VOLUME, Cause.VOLUME_FULL, Cause.OUT_OF_MEMORY), 1),
     **dict.fromkeys((Cause.DAMAGED_DATA, Cause.OTHER_CLUSTER, Cause.DIFFERENT_DATA, Cause.REMOVED), 1),
     Cause.LOST_DATA: 2,
     **dict.fromkeys((Cause.PROBE, Cause.CONTAINER, Cause.UNKNOWN_ERROR, Cause.CERTIFICATE), 4),
 }
-"""After so many restarts, the next one will not help.
+"""For each cause, the number of container restarts after which another restart is not expected to help.
 
-The first starts of a new member often fail, because its peers do not know the new pod's address yet; they then
-refuse its certificate, and a start script gives up.
+The first starts of a new member often fail because its peers do not know the new pod's address yet: they reject its
+certificate, and a start script gives up.
 """
 LASTING = (Cause.NO_POD, Cause.UNSCHEDULABLE, Cause.IMAGE, Cause.CONTAINER, Cause.INIT_CONTAINER)
 LASTING_SECONDS = 60.0
-"""These causes may pass, as when a registry was away for a moment; after so long they need a person."""
+"""The `LASTING` causes can be temporary, such as a short registry outage. After this long, a person must fix them."""
 FINAL_REASONS = ("InvalidImageName", "ErrImageNeverPull")
 CORDONED = "were unschedulable"
-"""In the scheduler's message. Another replacement may have cordoned the node, and will uncordon it."""
+"""The scheduler's words for a cordoned node. Another replacement may have cordoned the node, and will uncordon it."""
 
 
 class PodWatch:
@@ -51,20 +51,20 @@ class PodWatch:
         self._due = time.monotonic() + DIAGNOSIS_SECONDS
         self._found: MemberDiagnosis | None = None
         self._since = 0.0
-        """Since when the diagnosis has had the same cause."""
+        """When the current cause was first diagnosed, by the monotonic clock."""
         self.waiting_cannot_help = False
 
     async def diagnosis(self, pod: str, *, at_once: bool = False) -> MemberDiagnosis | None:
         """Return the newest diagnosis; None while nothing is known to be wrong."""
         if at_once or time.monotonic() >= self._due:
             try:
-                await self._renew(pod)
-            except PASSING as error:  # the wait goes on with what is known
+                await self._refresh(pod)
+            except PASSING as error:  # keep the previous diagnosis
                 report_progress(f"{pod} could not be diagnosed: {error}")
             self._due = time.monotonic() + DIAGNOSIS_SECONDS
         return self._found
 
-    async def _renew(self, name: str) -> None:
+    async def _refresh(self, name: str) -> None:
         cluster, target = self._tools.cluster, self._target
         member = MemberEvidence(name, target.container, await cluster.get(POD, name, target.user_cluster))
         member = await collect_member(cluster, target.user_cluster, member)
@@ -73,17 +73,17 @@ class PodWatch:
             member = await collect_node(cluster, member, [node])
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
         if finding.cause is Cause.HANGS or (finding.cause is Cause.STARTING and member.is_running):
-            # A member that receives its snapshot is just as silent; the step knows more about that.
+            # A member that is receiving its snapshot does not answer either; the step reports that case itself.
             self._found, self.waiting_cannot_help = None, False
             return
         if self._found is None or self._found.cause is not finding.cause:
             self._since = time.monotonic()
-        self._found = described(finding, member, await read_stateful_set(self._tools, target))
+        self._found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
 
 
 def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> bool:
-    """Whether waiting cannot help a new member that has had this cause for so many seconds."""
+    """Whether a person must intervene, because waiting cannot help a new member whose problem has lasted `seconds`."""
     status = member.container_status
     waiting = (status.get("state") or {}).get("waiting") or {}
     if waiting.get("reason") in FINAL_REASONS:
@@ -91,16 +91,19 @@ def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> 
     if finding.cause in LASTING and seconds >= LASTING_SECONDS and CORDONED not in finding.text:
         return True
     has_crashed = not member.is_running or finding.cause in (Cause.PROBE, Cause.OUT_OF_MEMORY)
-    return has_crashed and status.get("restartCount", 0) >= CRASHES.get(finding.cause, float("inf"))
+    return has_crashed and status.get("restartCount", 0) >= RESTART_LIMITS.get(finding.cause, float("inf"))
 
 
 def with_way_out(found: MemberDiagnosis) -> str:
-    """Write the diagnosis of a member, and what repairs it."""
+    """Format the diagnosis of a member, followed by its remedy."""
     return f"{found}; {found.way_out}" if found.way_out else str(found)
 
 
 def naming_the_obstacle(reached: Reached, tools: Toolbox, target: ReplacementTarget) -> Reached:
-    """Add the diagnosis of the new member to a poll that fails; `CannotStart` if waiting cannot help."""
+    """Wrap a polled condition so that each unsuccessful poll reports the diagnosis of the new member.
+
+    The wrapper raises `CannotStart` if waiting cannot help.
+    """
     watch = PodWatch(tools, target)
 
     async def watched(progress: Progress) -> bool:
@@ -122,7 +125,7 @@ def naming_the_obstacle(reached: Reached, tools: Toolbox, target: ReplacementTar
 
 @asynccontextmanager
 async def explaining_timeout(tools: Toolbox, target: ReplacementTarget, pod: str) -> AsyncIterator[None]:
-    """Add the diagnosis of a pod to a wait for that pod whose time is over."""
+    """Append the pod's diagnosis to the `NotYet` error of a wait for that pod that has timed out."""
     try:
         yield
     except NotYet as error:

@@ -1,1 +1,1 @@
-"""Everything that is looked at before anything changes."""
+"""The checks that run before a replacement changes anything."""

@@ -1,12 +1,12 @@
-"""Preflight, second part: what etcd itself says. One member has failed, and the others can bear its removal."""
+"""Preflight: confirms with etcd that exactly one member has failed, and that the survivors tolerate its removal."""
 
 import time
 from dataclasses import replace
 
 from replace_etcd.diagnosis.collect import ask_majority
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.majority import largest_following
-from replace_etcd.diagnosis.remedies import SENTENCES
+from replace_etcd.diagnosis.majority import largest_group_with_leader
+from replace_etcd.diagnosis.remedies import REMEDIES
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST, MemberStatus
@@ -17,8 +17,8 @@ from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.preflight.credentials.certificates import check_certificates
 from replace_etcd.preflight.credentials.etcd_access import enough_answer, refuse_without_leader
 from replace_etcd.preflight.members.cause import check_cause, refuse_if_no_member_is_the_cause
-from replace_etcd.preflight.members.examination import Examination, Patience, examine
-from replace_etcd.preflight.members.failed_member import find_failed_member, listing
+from replace_etcd.preflight.members.examination import Examination, WaitLimits, examine
+from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
 from replace_etcd.preflight.members.recent_starts import check_starts
@@ -45,9 +45,9 @@ SILENT = "the failed member is silent"
 
 
 async def check_etcd(state: PreflightState) -> None:
-    """Ask every member, diagnose the etcd, and find the one member to replace."""
+    """Query every member, diagnose the cluster, and identify the one member to replace."""
     await wait_for_missing_pods(state)
-    patience = Patience(
+    limits = WaitLimits(
         ANSWER_SECONDS,
         SLOW_ANSWER_SECONDS,
         ELECTION_SECONDS,
@@ -57,17 +57,17 @@ async def check_etcd(state: PreflightState) -> None:
     )
     state.etcdctl, *_ = accesses(state.etcd_container, state.tools.settings, state.namespace)
     _, found = await gather(
-        check_certificates(state), examine(state, patience, is_resumed=state.record is not None)
+        check_certificates(state), examine(state, limits, is_resumed=state.record is not None)
     )
     state.evidence, state.diagnosis = found.evidence, diagnose(found.evidence)
-    state.statuses = largest_following(found.health.statuses)
+    state.statuses = largest_group_with_leader(found.health.statuses)
     if (
-        _is_held(state, found)
+        _refuse_locked_database(state, found)
         or not await enough_answer(state, found.health)
         or not await _list_members(state)
     ):
         return
-    view = await ask_majority(state.etcd or Survivors(state.tools), state, _voting(state), state.members)
+    view = await ask_majority(state.etcd or Survivors(state.tools), state, _voter_pods(state), state.members)
     state.evidence = replace(found.evidence, majority=view)
     state.diagnosis = diagnose(state.evidence)
     if await refuse_missing_pods(state):
@@ -83,23 +83,29 @@ async def check_etcd(state: PreflightState) -> None:
         check_starts(state)
 
 
-def _is_held(state: PreflightState, found: Examination) -> bool:
-    if not found.held:
+def _refuse_locked_database(state: PreflightState, found: Examination) -> bool:
+    if not found.locked:
         state.findings.ok("defragmentation", "no member is defragmenting")
         return False
-    evidence = f"{', '.join(found.held)} lists the members and gives no status: its database is locked"
-    state.findings.refuse("defragmentation", evidence, SENTENCES[Cause.BUSY], fatal=True)
+    evidence = (
+        f"{', '.join(found.locked)} answers `member list` but not `endpoint status`: its database is locked, as during"
+        " a defragmentation"
+    )
+    state.findings.refuse("defragmentation", evidence, REMEDIES[Cause.BUSY], fatal=True)
     return True
 
 
-def _voting(state: PreflightState) -> list[str]:
-    """Return the pods of the majority's voters; a learner lists nobody."""
+def _voter_pods(state: PreflightState) -> list[str]:
+    """Return the pods of the majority's voters. Learners are left out, because they do not serve `member list`."""
     return [pod for pod, status in state.statuses.items() if not status.learner]
 
 
 async def _list_members(state: PreflightState) -> bool:
-    """Ask each voter for the member list, in one exec with what later checks ask; return whether there is a list."""
-    voting = _voting(state)
+    """Read the member list from each voter, and return whether that succeeded.
+
+    The same exec also runs the commands whose results later checks need.
+    """
+    voting = _voter_pods(state)
     questions = {pod: [MEMBER_LIST] for pod in voting}
     questions[voting[0]] += [ALARM_LIST, USER_LIST]
     etcd = state.etcd = await having_asked_and_hashed(Survivors(state.tools), state, questions)
@@ -107,21 +113,27 @@ async def _list_members(state: PreflightState) -> bool:
         lists = await gather(*(etcd.members_by(state, pod) for pod in voting))
     except CommandFailed:
         health = ClusterHealth(state.statuses)
-        if health.leader is None:  # a member lists the others only with a quorum of all that are listed
+        if health.leader is None:  # `member list` needs a quorum of all listed members
             refuse_without_leader(state, health)
             return False
-        if not await may_administer(state, etcd, voting[0]):  # then 3.6, and a late 3.5, list nothing
+        # With authentication on, etcd 3.6 and recent 3.5 releases refuse `member list` as well.
+        if not await may_administer(state, etcd, voting[0]):
             state.findings.may_go_on = False
             return False
         raise
     state.members = lists[0]
     agreed = all(members == state.members for members in lists)
-    state.findings.judge("member list", agreed, listing(state.members), "wait until the survivors agree")
+    state.findings.judge(
+        "member list",
+        agreed,
+        describe_members(state.members),
+        "wait until all survivors report the same member list",
+    )
     return True
 
 
 def _without_wrong_members(state: PreflightState, health: ClusterHealth) -> ClusterHealth:
-    """Count a member as failed, like a silent one, if it is outside of the majority or has other data."""
+    """Count a member that is outside the majority, or has different data, like a member that does not answer."""
     failed = state.diagnosis.failed if state.diagnosis else []
     different = {member.pod for member in failed if member.cause is Cause.DIFFERENT_DATA}
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
@@ -134,7 +146,7 @@ def _without_wrong_members(state: PreflightState, health: ClusterHealth) -> Clus
 
 
 async def check_silence(state: PreflightState) -> None:
-    """Ask the failed member's endpoint from a survivor, then judge whether a replacement cures the failure."""
+    """Confirm from a survivor that the failed member does not answer, then check the cause of its failure."""
     has_answered = state.evidence is not None and state.replica in state.evidence.statuses
     if not state.is_removed and not has_answered:
         await _ask_from_a_survivor(state)
@@ -142,9 +154,11 @@ async def check_silence(state: PreflightState) -> None:
 
 
 async def _ask_from_a_survivor(state: PreflightState) -> None:
-    """A member whose own pod cannot be asked may serve all the same; a dead one costs the whole time of the probe.
+    """Probe the failed member's client URLs from a survivor, and refuse if the member answers.
 
-    One whose container did not run has failed since its pod was asked, and a shorter probe finds out if it is back.
+    A member may be serving although an exec into its own pod fails. Probing a dead member takes the whole timeout. If
+    the container was not running, the member is already known to have been down at the first query, so a shorter probe
+    is enough to detect a recovery.
     """
     survivors = Survivors(state.tools)
     runs = container_runs(state.pods[state.replica], state.container)
@@ -159,9 +173,9 @@ async def _ask_from_a_survivor(state: PreflightState) -> None:
             continue
         if status.member_id == state.failed_member.id:
             _diagnose_again(state, CommandOutcome(value=status))
-            state.findings.refuse(SILENT, f"{url} answers", "it has recovered: nothing to replace")
+            state.findings.refuse(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
             return
-    state.findings.ok(SILENT, "its endpoint does not answer")
+    state.findings.ok(SILENT, "a probe from a survivor confirms that the failed member does not answer")
 
 
 def _diagnose_again(state: PreflightState, answer: CommandOutcome[MemberStatus]) -> None:
@@ -175,7 +189,7 @@ def _diagnose_again(state: PreflightState, answer: CommandOutcome[MemberStatus])
 
 
 async def check_survivors(state: PreflightState) -> None:
-    """Whether the others bear the removal, and agree on what they hold."""
+    """Check that the survivors keep the quorum without the failed member, and that they have the same data."""
     first, etcd = state.survivors[0].pod, state.etcd or Survivors(state.tools)
     alarms = state.evidence.majority.alarms if state.evidence else None
     check_statuses(state)

@@ -1,4 +1,4 @@
-"""Preflight, third part: the failed pod's volume and node, its eviction, the drain, and its successor."""
+"""Preflight: checks the failed pod's volume and node, then runs the checks of eviction, drain and new pod."""
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
@@ -23,7 +23,7 @@ from replace_etcd.preflight.storage.claims import check_claims, way_to_new_claim
 
 
 async def check_node(state: PreflightState) -> None:
-    """Check volume, node, eviction and drain, and what the new pod needs."""
+    """Check the failed pod's volume and node, its eviction, the drain, and everything that the new pod needs."""
     await run_check(state, _volume, find_certificates, find_node)
     if state.node:
         await run_check(state, check_readiness)
@@ -36,6 +36,7 @@ async def check_node(state: PreflightState) -> None:
 
 
 async def _volume(state: PreflightState) -> None:
+    """Find the claim that holds etcd's data and write-ahead log, and refuse if there is no such claim."""
     pod, container = state.as_started(state.replica), state.container
     claims = [
         volume["persistentVolumeClaim"]["claimName"]
@@ -64,12 +65,14 @@ async def _volume(state: PreflightState) -> None:
     state.findings.refuse(
         "volume",
         reason,
-        "replace this member by hand (docs/runbook.md): only data and log on one PersistentVolumeClaim are supported",
+        "replace this member by hand (docs/runbook.md): the data directory and the write-ahead log must be on one"
+        " PersistentVolumeClaim",
         fatal=True,
     )
 
 
 async def _alone(state: PreflightState, claim: str) -> None:
+    """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
     pods = await state.tools.cluster.find(POD, state.namespace)
     others = [
         pod["metadata"]["name"]
@@ -85,19 +88,21 @@ async def _alone(state: PreflightState, claim: str) -> None:
 
 
 async def find_node(state: PreflightState) -> None:
-    """Find the node of the failed pod, which may have been deleted, and refuse a cordon that is not ours."""
+    """Find the failed pod's node, which may have been deleted; refuse if it is cordoned, but not by a replacement."""
     name = state.pods[state.replica]["spec"].get("nodeName") or await _node_of_the_volume(state)
-    wished = state.request.node
+    requested = state.request.node
     if name is None:
         conditions = (state.pods[state.replica].get("status") or {}).get("conditions") or []
         said = [each.get("message") for each in conditions if each["type"] == "PodScheduled"]
         evidence = ": ".join(filter(None, [f"pod {state.replica} is not on any node", *said]))
-        state.findings.refuse("node", evidence, "make it schedulable first", fatal=True)
+        state.findings.refuse("node", evidence, "make the pod schedulable first", fatal=True)
         return
-    if wished is not None and wished != name and not state.is_removed:  # it may have moved since
+    if (
+        requested is not None and requested != name and not state.is_removed
+    ):  # after the removal, the pod may move
         omit = f"omit node from the request, or set it to {name}"
-        state.findings.refuse("node", f"{state.replica} is on {name}, not on {wished}", omit)
-    nodes = await state.tools.cluster.find(NODE)  # a later check needs all of them
+        state.findings.refuse("node", f"{state.replica} is on {name}, not on {requested}", omit)
+    nodes = await state.tools.cluster.find(NODE)  # list all nodes, because a later check reuses the list
     node = next((each for each in nodes if each["metadata"]["name"] == name), None)
     if node is None:
         state.node = deleted_node(name)
@@ -105,11 +110,13 @@ async def find_node(state: PreflightState) -> None:
     state.node = node
     cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
     if cordoned and is_half_done(state) and not state.pods[state.replica]["spec"].get("nodeName"):
-        evidence = f"{name} is cordoned, as by step 4 of the runbook; it is uncordoned with the new member"
+        evidence = (
+            f"{name} is cordoned, as in step 4 of the runbook; it is uncordoned when the new member is added"
+        )
         state.findings.warn("no cordon", evidence)
         state.cordon_is_ours, cordoned = True, False
     way_out = WayOut(
-        sentence="let the new member start there",
+        sentence="uncordon the node so that the new member can start there",
         commands=[kubectl("", "uncordon", name)],
         afterwards="then start again",
     )
@@ -119,7 +126,10 @@ async def find_node(state: PreflightState) -> None:
 
 
 async def _node_of_the_volume(state: PreflightState) -> str | None:
-    """Return the node of a pod that has none: the lost one on which its volume is, or that of a half-done run."""
+    """Return the node of an unscheduled pod: the node in the record, or the only node that can use its volume.
+
+    A Ready node is derived from the volume only if a replacement is unfinished.
+    """
     if state.record is not None and state.record.replica == state.replica:
         return state.record.node
     name = (state.claim.get("spec") or {}).get("volumeName")
@@ -138,6 +148,7 @@ def _utility_name(state: PreflightState) -> str:
 
 
 async def _utility_pod(state: PreflightState) -> None:
+    """Refuse if a pod with the utility Pod's name exists, unless an unfinished replacement has left it behind."""
     name = _utility_name(state)
     pods = await state.tools.cluster.find(POD, state.namespace)
     pod = next((each for each in pods if each["metadata"]["name"] == name), None)
@@ -151,9 +162,9 @@ async def _utility_pod(state: PreflightState) -> None:
         and (is_of_a_run or uses_claim(pod, state.claim["metadata"]["name"]))
     ):
         state.stray_utility_uid = pod["metadata"]["uid"]
-        evidence = f"pod {name} was left by an earlier attempt; it is deleted and created again"
+        evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
         state.findings.warn("utility Pod", evidence)
         return
-    evidence = f"pod {name} already exists" if pod else f"there is no pod {name}"
+    evidence = f"pod {name} already exists" if pod else f"the pod name {name} is available"
     way_out = WayOut(sentence=f"delete pod {name} first", commands=[delete_pod(state.namespace, name)])
     state.findings.judge("utility Pod", pod is None, evidence, way_out)

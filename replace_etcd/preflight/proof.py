@@ -1,7 +1,7 @@
-"""How a check reports what has to work after the removal.
+"""Reports the result of checks that the new member will be able to start after the failed member is removed.
 
-Such a check exists to keep a member from being removed in vain. Once the member is removed, a refusal would only keep
-it from its successor, so the same finding is a warning.
+These checks prevent removing a member that cannot be replaced. Once the member is removed, a refusal would only keep
+the new member from being added, so the same finding is a warning.
 """
 
 from replace_etcd.errors import ReplacementError
@@ -15,7 +15,7 @@ def disproved(state: PreflightState, name: str, evidence: str, way_out: WayOut |
 
 
 def not_checked(state: PreflightState, name: str, error: ReplacementError) -> None:
-    """Report a check that ended with an error; raise the error if the next attempt of the preflight may succeed."""
+    """Report a check that failed with an error; raise a transient error instead, so that the preflight is retried."""
     if is_transient(state, error):
         raise error
-    disproved(state, name, f"could not be checked: {error}", "fix this, then start again")
+    disproved(state, name, f"could not be checked: {error}", "fix this error, then start again")

@@ -1,4 +1,4 @@
-"""The admin cluster for one preflight, whose checks read the same collections one after the other."""
+"""Caches reads of the admin cluster during one preflight, because several checks read the same objects."""
 
 from typing import Any, cast
 
@@ -7,7 +7,7 @@ from replace_etcd.runtime.node_list import NodeList
 
 
 def read_once(cluster: AdminCluster, nodes: NodeList) -> AdminCluster:
-    """Return the same cluster, asked only once for its version, each collection, and the vendor's user cluster."""
+    """Wrap the cluster client so that it reads the version, each list, and the OnPremUserCluster only once."""
     return cast(AdminCluster, _ReadOnce(cluster, nodes))
 
 

@@ -1,8 +1,8 @@
-"""Asks again for everything that can have changed since the preflight: before the eviction, and before the removal.
+"""Repeats the checks whose result can have changed since the preflight, before the eviction and before the removal.
 
-All of it is asked at once, so that the answers are of one moment, the last one before the change. What will not pass by
-itself is `PreconditionFailed`, with every reason, and means roll back; what may pass (an election, a node that is away
-for some seconds) is `NotYet`, and is asked again.
+All reads run concurrently, so that they describe the last moment before the change. Permanent deviations from the plan
+raise `PreconditionFailed` with every reason, and the run rolls back. Deviations that may be temporary (an election, a
+node that is unreachable for some seconds) raise `NotYet`, and the recheck is retried.
 """
 
 from collections.abc import Coroutine
@@ -30,7 +30,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 class Moment(StrEnum):
-    """Before which change everything has to be as in the plan."""
+    """The change that a recheck precedes: the eviction of the failed pod, or the removal of its member."""
 
     EVICTION = "eviction"
     REMOVAL = "removal"
@@ -39,24 +39,24 @@ class Moment(StrEnum):
 async def recheck_before_change(
     tools: Toolbox, survivors: Survivors, target: ReplacementTarget, *, moment: Moment
 ) -> list[Alarm]:
-    """Everything is as in the plan: `PreconditionFailed` names all that is not, `NotYet` what may pass by itself.
+    """Verify that etcd and the Kubernetes objects still match the plan, and return the failed member's alarms.
 
-    Returns the alarms, which only the failed member has raised.
+    Raises `PreconditionFailed` with all permanent deviations, or else `NotYet` with all that may be temporary.
     """
     pods = pods_of_survivors(target)
-    objects = _Objects(tools, target, moment)
+    objects = _ObjectRecheck(tools, target, moment)
     health, _ = await gather(read_health(survivors, target, pods, listed_by=pods), objects.check())
-    final = [*objects.changed, *changes_for_good(health, target)]
-    if final:
-        raise PreconditionFailed(f"before the {moment.value}: {'; '.join(final)}")
-    passing = [*objects.not_yet, *changes_that_may_pass(health, target, moment)]
-    if passing:
-        raise NotYet(f"before the {moment.value}: {'; '.join(passing)}")
+    permanent = [*objects.changed, *permanent_changes(health, target)]
+    if permanent:
+        raise PreconditionFailed(f"before the {moment.value}: {'; '.join(permanent)}")
+    temporary = [*objects.not_yet, *temporary_changes(health, target, moment)]
+    if temporary:
+        raise NotYet(f"before the {moment.value}: {'; '.join(temporary)}")
     return health.alarms or []
 
 
-def changes_for_good(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
-    """What the survivors say against the plan that will not pass by itself."""
+def permanent_changes(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
+    """Return the permanent deviations from the plan that the survivors report."""
     changes = unplanned_members(health, target)
     if len(health.clusters) > 1:
         changes.append(f"the survivors belong to different clusters: {', '.join(health.clusters)}")
@@ -70,23 +70,23 @@ def changes_for_good(health: ClusterHealth, target: ReplacementTarget) -> list[s
     ]
     if alarms:  # writes would be refused, or a survivor is corrupt
         changes.append(f"alarms: {', '.join(alarms)}")
-    if health.difference:  # a survivor that is corrupt would become the truth
+    if health.difference:  # the new member could copy a corrupt survivor's data
         changes.append(health.difference)
     return changes
 
 
-def is_known(member: Member, target: ReplacementTarget) -> bool:
-    """Whether the plan has this member beside the survivors: the successor that was added and never started."""
+def is_planned_new_member(member: Member, target: ReplacementTarget) -> bool:
+    """Whether this is the new member that, according to the plan, was already added and has never started."""
     return member.id == target.added_member_id and not member.started
 
 
 def _changes_of_members(members: list[Member], target: ReplacementTarget) -> list[str]:
     planned = {survivor.member_id for survivor in target.survivors}
-    members = [member for member in members if not is_known(member, target)]
+    members = [member for member in members if not is_planned_new_member(member, target)]
     listed = {member.id for member in members if member.id != target.member_id}
     wrong = []
     if listed != planned:
-        wrong.append(f"the members beside {target.member_id} are {sorted(listed)}, not {sorted(planned)}")
+        wrong.append(f"the members other than {target.member_id} are {sorted(listed)}, not {sorted(planned)}")
     wrong += [
         f"member {member.id} is a learner"
         for member in members
@@ -100,12 +100,12 @@ def _changes_of_members(members: list[Member], target: ReplacementTarget) -> lis
     return wrong
 
 
-def changes_that_may_pass(
+def temporary_changes(
     health: ClusterHealth, target: ReplacementTarget, moment: Moment = Moment.REMOVAL
 ) -> list[str]:
-    """What the survivors say against the plan, or do not say, that may pass by itself."""
+    """Return the deviations from the plan that may be temporary, such as an election or a missing answer."""
     changes = [_without_status(pod, answer) for pod, answer in health.silent.items()]
-    # A member that runs with the wrong data may lead until its eviction, at which it hands the leadership over.
+    # A running member with wrong data may be the leader until its eviction, when it transfers the leadership.
     may_lead = target.is_proved_wrong and moment is Moment.EVICTION and health.followed == target.member_id
     if health.statuses and health.leader is None and not may_lead:
         changes.append(f"the survivors have no leader among themselves: they follow {health.followed}")
@@ -119,13 +119,13 @@ def changes_that_may_pass(
 
 
 def _without_status(pod: str, answer: CommandOutcome[MemberStatus]) -> str:
-    """A refused exec says nothing about the member: only one that was asked can fail to answer."""
+    """Describe a survivor without a status. A refused exec is not reported as a member that does not answer."""
     asked = answer.kind is OutcomeKind.NOT_REACHABLE
     return f"survivor {pod} {'does not answer' if asked else 'could not be asked'}: {answer.words}"
 
 
-class _Objects:
-    """The objects of the plan; each part says what it found changed."""
+class _ObjectRecheck:
+    """Compares the Kubernetes objects with the plan, and collects permanent and temporary deviations."""
 
     def __init__(self, tools: Toolbox, target: ReplacementTarget, moment: Moment) -> None:
         self._tools = tools
@@ -136,19 +136,21 @@ class _Objects:
         self._read = NewPodObjects()
 
     async def check(self) -> None:
-        """Ask for all of them at once."""
+        """Check all objects concurrently; if all match the plan, check that the new pod can still start."""
         parts = (
             *(must_be_edited(self._tools, self._target), must_name_all_pods(self._tools, self._target)),
             *(must_keep_quorum(self._tools, self._target), self._no_stop()),
             *(self._claim(), self._node(), self._pods()),
         )
-        await gather(*(self._asked(part) for part in parts))
+        await gather(*(self._run_check(part) for part in parts))
         if not (self.changed or self.not_yet):
             is_evicted = self._moment is Moment.REMOVAL
-            await self._asked(recheck_new_pod(self._tools, self._target, self._read, is_evicted=is_evicted))
+            await self._run_check(
+                recheck_new_pod(self._tools, self._target, self._read, is_evicted=is_evicted)
+            )
 
-    async def _asked(self, part: Coroutine[Any, Any, None]) -> None:
-        """Ask for one part: what cannot be asked now may be later, but for a right that is missing."""
+    async def _run_check(self, part: Coroutine[Any, Any, None]) -> None:
+        """Run one check and record its error. A failed request is temporary, unless it is forbidden or invalid."""
         try:
             await part
         except (PreconditionFailed, Forbidden, Invalid) as error:
@@ -157,16 +159,16 @@ class _Objects:
             self.not_yet.append(str(error))
 
     async def _no_stop(self) -> None:
-        """Nobody has stopped the fleet; what is past the removal already is finished all the same."""
+        """Check that no fleet stop is set. A replacement whose member is already removed continues despite a stop."""
         if not self._target.is_removed and (reason := await stop_reason(self._tools)):
             raise PreconditionFailed(reason)
 
     async def _claim(self) -> None:
-        """The volume is that of the plan, and nobody deletes it."""
+        """Check that the claim has the planned UID, and is not being deleted."""
         target = self._target
         claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
         if claim is None or claim["metadata"]["uid"] != target.claim_uid:
-            raise PreconditionFailed(f"claim {target.claim} is not the one of the plan")
+            raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
         if claim["metadata"].get("deletionTimestamp"):
             raise PreconditionFailed(f"claim {target.claim} is being deleted")
         self._read.claim = claim
@@ -175,11 +177,11 @@ class _Objects:
             self._read.volume = await self._tools.cluster.get(VOLUME, volume)
 
     async def _node(self) -> None:
-        """The node is that of the plan, and Ready if it was so; before the removal it is cordoned as well."""
+        """Check that the node has the planned UID, is still Ready if it was, and is cordoned before the removal."""
         target = self._target
         node = await self._tools.cluster.get(NODE, target.node)
         if not is_planned_node(node, target):
-            raise PreconditionFailed(f"node {target.node} is not the one of the plan")
+            raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
         if node is None:
             return
         self._read.node = node
@@ -189,9 +191,9 @@ class _Objects:
             raise NotYet(f"node {target.node} is not Ready any more")
 
     async def _pods(self) -> None:
-        """No survivor was re-created or is being deleted, and no other pod is on the volume.
+        """Check that no survivor was recreated or is being deleted, and that no other pod uses the claim.
 
-        Before the removal the successor of the evicted pod has no node.
+        Before the removal, also check that the pod that replaces the evicted pod is not scheduled.
         """
         pods = self._read.pods = await self._tools.cluster.find(POD, self._target.user_cluster)
         if self._moment is Moment.REMOVAL:
@@ -199,10 +201,10 @@ class _Objects:
             must_be_unscheduled(
                 next((pod for pod in pods if pod["metadata"]["name"] == replica), None), self._target
             )
-        if wrong := [*_changed_survivors(pods, self._target), *self._strangers(pods)]:
+        if wrong := [*_changed_survivors(pods, self._target), *self._other_users_of_claim(pods)]:
             raise PreconditionFailed("; ".join(wrong))
 
-    def _strangers(self, pods: list[Object]) -> list[str]:
+    def _other_users_of_claim(self, pods: list[Object]) -> list[str]:
         target = self._target
         known = (target.replica, f"{self._tools.settings.utility_name_prefix}-{target.ordinal}")
         names = [pod["metadata"]["name"] for pod in pods if uses_claim(pod, target.claim)]

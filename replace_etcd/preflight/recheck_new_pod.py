@@ -1,7 +1,7 @@
-"""Right before the eviction and the removal: whether the new pod can still start, from objects that are read anyway.
+"""Checks right before the eviction and the removal that the new pod can still start, reusing the recheck's reads.
 
-After the eviction the controller creates the new pod, which waits behind the cordon. That pod has been admitted, and is
-the one that will run, so it is judged instead of the template.
+After the eviction the controller creates the new pod, which stays Pending because of the cordon. That pod has been
+admitted and is the pod that will run, so it is checked instead of the template.
 """
 
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ from replace_etcd.toolbox import Toolbox
 
 @dataclass
 class NewPodObjects:
-    """The objects as the recheck has read them; `volume` is read only before the removal."""
+    """The objects that the recheck has already read. `volume` is read only before the removal."""
 
     claim: Object = field(default_factory=dict)
     volume: Object | None = None
@@ -31,10 +31,10 @@ class NewPodObjects:
 async def recheck_new_pod(
     tools: Toolbox, target: ReplacementTarget, read: NewPodObjects, *, is_evicted: bool
 ) -> None:
-    """Raise `PreconditionFailed` with all that would keep the old pod from ending or the new pod from starting.
+    """Raise `PreconditionFailed` with every reason why the old pod would not terminate or the new pod would not start.
 
-    Nothing is checked for a member that is already removed, which can only gain by going on, nor on a node that is
-    left, because the plan is made again on the next node.
+    Nothing is checked if the member is already removed, because continuing is then always better than stopping. Nothing
+    is checked with `--new-volume` either, because the replacement is planned again on the next node.
     """
     if target.is_removed or target.volume_to_leave:
         return
@@ -46,7 +46,7 @@ async def recheck_new_pod(
         survivors = [pods[survivor.pod] for survivor in target.survivors]
         if pod is not None and (finalizers := lasting_finalizers(pod, survivors)):
             problems.append(
-                f"pod {target.replica} would not end: it has the finalizer {', '.join(finalizers)}"
+                f"pod {target.replica} would not terminate: it has the finalizer {', '.join(finalizers)}"
             )
     else:
         if name := (read.claim.get("spec") or {}).get("volumeName"):

@@ -1,1 +1,1 @@
-"""The health of every etcd that the worker may see, without the other checks of a plan."""
+"""Reports the health of every etcd cluster that the worker may read, without the other preflight checks."""

@@ -1,6 +1,7 @@
-"""What a survey concludes from the members of one etcd; pure.
+"""Derives the survey's result for one etcd cluster from the state of its members. Does no I/O.
 
-The diagnosis decides; this module puts it into the survey's few words. Only the preflight checks everything.
+This module maps the diagnosis to the survey's `Health` and `Replacement` values. The result is a forecast: only the
+preflight runs all checks.
 """
 
 from collections.abc import Collection, Iterable
@@ -21,14 +22,17 @@ from replace_etcd.models.survey import (
 )
 
 MOST_BYTES = 1_500_000
-"""Temporal takes results of at most 2 MiB, and the workflow's own has the same size."""
+"""The size limit of the survey's result. Temporal accepts at most 2 MiB from an activity, and from the workflow."""
 
 
 def member_of(name: str, pod: MemberPod | None, nodes: dict[str, bool] | None) -> SurveyedMember:
-    """Return what Kubernetes knows of a member; `nodes` says which are Ready, if that may be read."""
+    """Return a member's health according to Kubernetes alone.
+
+    `nodes` maps each node's name to whether the node is Ready, and is None if the worker may not read nodes.
+    """
     if pod is None:
         return SurveyedMember(pod=name, health=Health.FAILED, why="it has no pod")
-    why = _wrong_with_node(pod, nodes) or pod.why
+    why = _node_problem(pod, nodes) or pod.why
     health = Health.FAILED if why else Health.READY
     return SurveyedMember(pod=name, health=health, node=pod.node, why=why, since=pod.since)
 
@@ -36,7 +40,7 @@ def member_of(name: str, pod: MemberPod | None, nodes: dict[str, bool] | None) -
 def as_diagnosed(
     member: SurveyedMember, evidence: MemberEvidence, diagnosis: EtcdDiagnosis
 ) -> SurveyedMember:
-    """Correct what Kubernetes knows of a member by the diagnosis: Ready does not mean right, nor unready failed."""
+    """Correct a member's health with the diagnosis: a Ready pod may have failed, and an unready pod may be healthy."""
     found = diagnosis.of(member.pod)
     if found is None and evidence.status is not None and evidence.status.leader_id == NOBODY:
         return member.model_copy(update={"health": Health.FAILED, "why": "it follows no leader"})
@@ -45,40 +49,45 @@ def as_diagnosed(
     health = (
         Health.UNKNOWN if found.cause in (Cause.NOT_ASKED, Cause.BUSY, Cause.NOT_PROMOTED) else Health.FAILED
     )
-    says_no_more = member.why and found.cause in (Cause.NODE_DOWN, Cause.UNEXPLAINED)
-    why = member.why if says_no_more else f"it {found.finding}"[:LONGEST_REASON]
+    adds_no_detail = member.why and found.cause in (Cause.NODE_DOWN, Cause.UNEXPLAINED)
+    why = member.why if adds_no_detail else f"it {found.finding}"[:LONGEST_REASON]
     return member.model_copy(update={"health": health, "why": why})
 
 
 def can_be_asked(pod: MemberPod | None, nodes: dict[str, bool] | None) -> bool:
     """Whether etcd may answer although its pod is not Ready: the container runs, and its node is Ready."""
-    return pod is not None and pod.running and not pod.ready and not _wrong_with_node(pod, nodes)
+    return pod is not None and pod.running and not pod.ready and not _node_problem(pod, nodes)
 
 
-def _wrong_with_node(pod: MemberPod, nodes: dict[str, bool] | None) -> str:
+def _node_problem(pod: MemberPod, nodes: dict[str, bool] | None) -> str:
     if not pod.node or nodes is None or nodes.get(pod.node):
         return ""
     return "its node is not Ready" if pod.node in nodes else "its node is gone"
 
 
-def what_a_replacement_says(
+def forecast_replacement(
     members: Collection[SurveyedMember],
     why_not: str,
     other_revision: Collection[str],
     diagnosis: EtcdDiagnosis | None = None,
 ) -> tuple[Replacement, str]:
-    """Return the answer and its reason; `other_revision` are the Ready pods with an older template."""
+    """Return whether a replacement is needed and possible for an etcd cluster, and the reason.
+
+    `why_not` says why the StatefulSet is not supported; `other_revision` lists the Ready pods with an older template.
+    """
     failed, unknown = _count(members, Health.FAILED), _count(members, Health.UNKNOWN)
     voters, pods = len(members), ", ".join(other_revision)
     have_failed = f"{failed} of {voters} members have failed"
-    too_few = f"{have_failed}, {quorum(voters)} are needed for a quorum: bring one back, else restore"
+    too_few = (
+        f"{have_failed}, {quorum(voters)} are needed for a quorum: recover a failed member, or restore etcd"
+    )
     changed = f"a rollout or a replacement is not finished: the template has changed since {pods} started"
     cure, way_out = (diagnosis.cure, str(diagnosis.way_out or "")) if diagnosis else (None, "")
     is_lost = cure is Cure.RESTORE if diagnosis else tolerance(voters, voters - failed) < 0
     answers = [
         (not members, Replacement.NOT_NEEDED, "its StatefulSet is scaled to 0"),
         (is_lost, Replacement.RESTORE, too_few),
-        (cure is Cure.REPAIR, Replacement.REFUSED, f"it would not cure this; {way_out}"),
+        (cure is Cure.REPAIR, Replacement.REFUSED, f"a replacement would not cure this; {way_out}"),
         (not failed and not unknown, Replacement.NOT_NEEDED, ""),
         (why_not, Replacement.REFUSED, why_not),
         (
@@ -86,7 +95,7 @@ def what_a_replacement_says(
             Replacement.UNCLEAR,
             "it is not known whether the quorum holds",
         ),
-        (failed > 1, Replacement.REFUSED, f"{have_failed}: bring back all but one first"),
+        (failed > 1, Replacement.REFUSED, f"{have_failed}: recover all but one of them first"),
         (unknown, Replacement.UNCLEAR, f"the health of {unknown} of {voters} members is not known"),
         (cure is Cure.WAIT, Replacement.UNCLEAR, way_out),
         (pods, Replacement.UNCLEAR, changed),
@@ -96,7 +105,7 @@ def what_a_replacement_says(
 
 
 def with_other_revision(stateful_set: Object, pods: dict[str, MemberPod]) -> list[str]:
-    """Return the Ready pods that have another revision than the template, and that no partition protects."""
+    """Return the Ready pods whose revision differs from the pod template's, except those below a rollout partition."""
     revision = (stateful_set.get("status") or {}).get("updateRevision")
     strategy = stateful_set["spec"].get("updateStrategy") or {}
     return [
@@ -111,7 +120,7 @@ def _count(members: Iterable[SurveyedMember], health: Health) -> int:
 
 
 def is_asked_for(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
-    """Whether the filters of the request let it through."""
+    """Whether the etcd cluster matches the `failed` and `node` filters of the request."""
     if not request.failed and request.node is None:
         return True
     members = etcd.not_healthy if request.failed else etcd.members
@@ -119,14 +128,14 @@ def is_asked_for(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
 
 
 def by_danger(etcd: SurveyedEtcd) -> tuple[bool, int, str, str]:
-    """Order them: those with a failed member first, and of these the ones that bear the fewest further failures."""
+    """Return the sort key: clusters with a failed member first, ordered by how many more failures they tolerate."""
     voters = len(etcd.members)
     spare = tolerance(voters, voters - len(etcd.not_healthy))
     return etcd.replacement is Replacement.NOT_NEEDED, spare, etcd.namespace, etcd.name
 
 
 def cut(etcds: list[SurveyedEtcd], most_bytes: int = MOST_BYTES) -> list[SurveyedEtcd]:
-    """Return as many from the beginning as fit into one result of Temporal."""
+    """Return as many of the first etcd clusters as fit into one Temporal payload."""
     size = 0
     for number, etcd in enumerate(etcds):
         size += len(etcd.model_dump_json().encode()) + 1

@@ -1,8 +1,8 @@
-"""The diagnosis of many etcds, from one reading of pods and nodes.
+"""Diagnoses many etcd clusters from a single listing of pods and nodes.
 
-A command in a pod takes CPU from its member, and hashing reads the whole database. So a survey of many etcds asks only
-the members whose pods run without being Ready, and reads the logs and Events of the failed ones. An etcd is examined
-as for a plan, with alarms and hashes, if the survey is of its namespace alone or if a member reports an alarm.
+An exec takes CPU from the member, and hashing reads the whole database. So the survey queries only the members whose
+pods are running but not Ready, and reads logs and Events only for failed members. A cluster is examined as in the
+preflight, with alarms and hashes, if the survey covers only its namespace or if a member reports an alarm.
 """
 
 import asyncio
@@ -31,8 +31,8 @@ from replace_etcd.settings import Settings
 from replace_etcd.survey.conclusions import (
     as_diagnosed,
     can_be_asked,
+    forecast_replacement,
     member_of,
-    what_a_replacement_says,
     with_other_revision,
 )
 from replace_etcd.survey.one_etcd import examine_once
@@ -41,15 +41,15 @@ from replace_etcd.toolbox import Toolbox
 ASKED_AT_ONCE = 32
 ANSWER_SECONDS = 3.0
 ALL_ANSWERS_SECONDS = 12.0
-"""For all members together: a survey of 500 etcd ends within 30 s, however many do not answer."""
+"""The time limit for all queries together, so that a survey of 500 clusters ends within 30 s even if none answers."""
 EXAMINATION_SECONDS = 8.0
-"""So much later the examination of a single etcd may end."""
+"""The extra time, beyond `ALL_ANSWERS_SECONDS`, for the full examination of a single cluster."""
 ALARM = "alarm:"
-"""In the errors of a member's status."""
+"""The text that marks an alarm among the errors in a member's status."""
 
 
 class EtcdSurvey:
-    """Judges one etcd after another by the same reading of pods and nodes, and shares the time for questions."""
+    """Diagnoses etcd clusters from one shared listing of pods and nodes, with one deadline for all member queries."""
 
     def __init__(
         self,
@@ -68,10 +68,10 @@ class EtcdSurvey:
         self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
         self._deadline = asyncio.get_running_loop().time() + ALL_ANSWERS_SECONDS
         self.without_logs: set[str] = set()
-        """The namespaces in which the logs may not be read."""
+        """The namespaces in which the worker lacks the permission to read logs."""
 
     async def read(self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False) -> SurveyedEtcd:
-        """Return its members' health, and what a replacement would say."""
+        """Return the health of the cluster's members, and whether a replacement is needed and possible."""
         names = pod_names(stateful_set)
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
@@ -85,7 +85,7 @@ class EtcdSurvey:
                     as_diagnosed(*pair, diagnosis) for pair in zip(members, evidence.members, strict=True)
                 ]
         other_revision = with_other_revision(stateful_set, pods)
-        replacement, why = what_a_replacement_says(members, etcd.why_not, other_revision, diagnosis)
+        replacement, why = forecast_replacement(members, etcd.why_not, other_revision, diagnosis)
         return SurveyedEtcd(
             namespace=etcd.namespace,
             name=etcd.name,
@@ -114,7 +114,7 @@ class EtcdSurvey:
         return evidence
 
     async def _examined(self, stateful_set: Object) -> Evidence | None:
-        """Return the evidence of a plan; None if there is no time for it, or if no member may be asked."""
+        """Collect the preflight's evidence; None without `tools`, after the deadline, or when rate-limited."""
         if self._tools is None:
             return None
         try:
@@ -122,7 +122,7 @@ class EtcdSurvey:
                 evidence = await examine_once(self._tools, stateful_set)
         except (TimeoutError, NotSent):
             return None
-        # A pod that is Ready and could not be asked says more by its readiness.
+        # If a Ready pod could not be queried, its readiness is better evidence than the failed query.
         members = [
             replace(member, answer=None) if member.could_not_be_asked and is_ready(member.pod) else member
             for member in evidence.members
@@ -130,7 +130,7 @@ class EtcdSurvey:
         return replace(evidence, members=members)
 
     async def _member(self, etcd: HostedEtcd, stateful_set: Object, member: SurveyedMember) -> MemberEvidence:
-        """Return what the lists say about a member, and more about one that has failed while there is time."""
+        """Return a member's evidence from the listings; for a failed member, add status and logs until the deadline."""
         pod = self._pods.pods.get((etcd.namespace, member.pod), MISSING)
         node = None
         if pod.node and self._nodes is not None:
@@ -149,13 +149,13 @@ class EtcdSurvey:
                 if self._tools is not None and not (found.status and found.status.is_healthy_voter):
                     return await collect_member(self._tools.cluster, etcd.namespace, found)
         except TimeoutError:
-            pass  # what is known so far is judged
+            pass  # diagnose with the evidence collected so far
         except (ClusterError, Unreachable) as error:
             return replace(found, logs=Logs(unread=str(error)))
-        return replace(found, logs=Logs(unread="there was no time to read it"))
+        return replace(found, logs=Logs(unread="the survey's time limit expired before the log was read"))
 
     async def _answer(self, namespace: str, container: Object, pod: str) -> CommandOutcome[MemberStatus]:
-        """Ask by the most likely access; if that one did not reach etcd, by all others that the container names."""
+        """Query a member's status with the most likely etcdctl options; if those fail, try all other candidates."""
 
         async def by(access: EtcdctlAccess) -> CommandOutcome[MemberStatus]:
             place = ReachedBy(namespace, container["name"], access)

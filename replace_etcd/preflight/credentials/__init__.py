@@ -1,1 +1,1 @@
-"""Checks of access: the worker's rights, etcd's certificates, and the identity that administers etcd."""
+"""Checks of access: the worker's permissions, etcd's certificates, and the identity that administers etcd."""

@@ -1,8 +1,8 @@
-"""Preflight: when etcd's certificates expire, read from the files that its members use.
+"""Preflight: checks that etcd's certificates stay valid, by reading the files that the members use.
 
-Members with expired certificates refuse each other, which looks like failed members. So the files are read in every pod
-that answers, together with the members' own status. Private keys are not read. Where etcd's image has no `cat`, the
-utility Pod reads them, before anything is removed.
+Members with expired certificates reject each other's connections, and appear to have failed. So the files are read in
+every running pod, at the same time as the members' status. Private keys are not read. If etcd's image has no `cat`, the
+utility Pod reads the certificates before the member is removed.
 """
 
 from datetime import UTC, datetime, timedelta
@@ -26,46 +26,48 @@ from replace_etcd.runtime.certificates import (
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
-AT_LEAST = timedelta(hours=24)
+MINIMUM_VALIDITY = timedelta(hours=24)
 READ_SECONDS = 10.0
 NO_PROGRAM = "executable file not found"
 OPTIONS = ("cert-file", "peer-cert-file", "client-cert-file", "trusted-ca-file", "peer-trusted-ca-file")
 
 
 async def check_certificates(state: PreflightState) -> None:
-    """No certificate may expire before the end of the replacement, a hold included."""
+    """Refuse if a certificate could expire before the replacement ends, including the longest permitted hold."""
     access = state.etcdctl or documented_access(state.tools.settings)
     paths = certificate_files(state.etcd_container, access)
     if not paths:
-        state.findings.ok("certificates", "none, because etcd serves without TLS")
+        state.findings.ok("certificates", "no certificates are needed, because etcd serves without TLS")
         return
     running = [name for name, pod in state.pods.items() if container_runs(pod, state.container)]
-    answers = await gather(*(_cat(state, pod, paths) for pod in running))
+    answers = await gather(*(_read_certificates(state, pod, paths) for pod in running))
     found = sorted(
         {one for certificates, _ in answers for one in certificates}, key=lambda one: one.not_after
     )
-    complaints = sorted({complaint for _, complaint in answers if complaint})
-    _judge(state, found)
-    if not found and any(NO_PROGRAM in complaint for complaint in complaints):
+    errors = sorted({message for _, message in answers if message})
+    _report_expiry(state, found)
+    if not found and any(NO_PROGRAM in message for message in errors):
         state.unread_certificates = paths
-        evidence = "etcd's image has no cat; the utility Pod reads them before the member is removed"
+        evidence = (
+            "etcd's image has no cat; the utility Pod reads these certificates before the member is removed"
+        )
         state.findings.ok("certificates", f"{evidence}: {', '.join(paths)}")
-    elif complaints or not found:
-        evidence = "; ".join(complaints) or "could not be read in any pod"
-        way_out = f"check that they stay valid during the replacement: {', '.join(paths)}"
+    elif errors or not found:
+        evidence = "; ".join(errors) or "the certificates could not be read in any pod"
+        way_out = f"check that these certificates stay valid during the replacement: {', '.join(paths)}"
         state.findings.warn("certificates that could not be read", evidence, way_out)
 
 
-def _judge(state: PreflightState, found: list[Certificate]) -> None:
+def _report_expiry(state: PreflightState, found: list[Certificate]) -> None:
     now = datetime.now(UTC)
     needed = needed_for(state.request)
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
-        evidence = f"{listed}; members with expired certificates refuse each other and look failed"
+        evidence = f"{listed}; members with expired certificates reject each other and appear to have failed"
         state.findings.refuse("certificates", evidence, f"{RENEW}, then check which members still fail")
     elif any(one.not_after - now < needed for one in found):
         evidence = (
-            f"{listed}; they must be valid for {needed}, because the replacement may be on hold that long"
+            f"{listed}; certificates must be valid for {needed}, as the replacement may be on hold that long"
         )
         state.findings.refuse("certificates", evidence, f"{RENEW}, or shorten limits.hold")
     elif found:
@@ -73,20 +75,22 @@ def _judge(state: PreflightState, found: list[Certificate]) -> None:
 
 
 def needed_for(request: ReplacementRequest) -> timedelta:
-    """Return for how long the certificates have to be valid."""
-    return max(AT_LEAST, request.limits.hold)
+    """Return how long the certificates must remain valid: for the request's hold limit, and at least 24 hours."""
+    return max(MINIMUM_VALIDITY, request.limits.hold)
 
 
 def certificate_files(container: Object, access: EtcdctlAccess) -> list[str]:
-    """Return the files that etcd and `etcdctl` use, each once."""
+    """Return the paths of the certificates that etcd and `etcdctl` use, without duplicates."""
     named = [path for name in OPTIONS if (path := option(container, name)) is not None]
     return list(dict.fromkeys([*named, *(file for file in (access.cert, access.cacert) if file)]))
 
 
-async def _cat(state: PreflightState, pod: str, paths: list[str]) -> tuple[list[Certificate], str]:
-    """Return a pod's certificates, and its errors; nothing if the pod does not run.
+async def _read_certificates(
+    state: PreflightState, pod: str, paths: list[str]
+) -> tuple[list[Certificate], str]:
+    """Return the certificates in one pod, and the error output of `cat`; both are empty if the pod is unreachable.
 
-    All pods are asked, because a renewed Secret reaches them one after the other.
+    The caller reads every pod, because a renewed Secret reaches the pods at different times.
     """
     try:
         answer = await state.tools.cluster.execute(
@@ -100,9 +104,10 @@ async def _cat(state: PreflightState, pod: str, paths: list[str]) -> tuple[list[
 
 
 async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: str) -> str:
-    """Read what etcd's own image cannot show; return what to add to the step's note about files that are not readable.
+    """Read in the utility Pod the certificates that could not be read in etcd's own image.
 
-    `PreconditionFailed` if a certificate expires too soon.
+    Returns a text about unreadable files to append to the step's note, or "". Raises `PreconditionFailed` if a
+    certificate expires too soon.
     """
     has_certificate = target.client_secret and not target.client_password_key
     files = [*target.unread_certificates, *([f"{CLIENT_DIRECTORY}/tls.crt"] if has_certificate else [])]
@@ -111,10 +116,8 @@ async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: s
     try:
         found, missing = parse_certificates(answer.stdout), ""
     except ValueError:
-        found, missing = [], f"there is none in {', '.join(files)}"
+        found, missing = [], f"there is no certificate in {', '.join(files)}"
     if why := expire_too_soon(found, target.certificates_needed_for, datetime.now(UTC)):
         raise PreconditionFailed(why)
     said = answer.stderr.strip()[-300:] or missing
-    return (
-        f"; check yourself how long the certificates are valid that could not be read: {said}" if said else ""
-    )
+    return f"; some certificates could not be read, so check their expiry yourself: {said}" if said else ""

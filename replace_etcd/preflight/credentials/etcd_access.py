@@ -1,4 +1,7 @@
-"""Preflight: how etcd is reached, and what stands in the way; a lost quorum only where members were asked in vain."""
+"""Preflight: finds the etcdctl options that reach the members, and explains why members cannot be reached.
+
+A lost quorum is reported only if the members were queried and did not answer, not if the query itself failed.
+"""
 
 from collections.abc import Collection
 from dataclasses import dataclass, replace
@@ -18,57 +21,72 @@ from replace_etcd.settings import Settings
 
 FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
 NO_ENV, NO_SHELL = '"env": executable file not found', '"sh": executable file not found'
-# What a tool says, and what mends it; the first that fits.
+# Pairs of an error text and its remedy. The first match wins.
 WAYS_OUT = (
     (
         NO_ENV,
-        "etcdctl refuses an option that is a variable ETCDCTL_* as well, and this image has neither env nor sh to clear"
-        " them. The running pods keep their variables, and must not be restarted while a member is down: replace the"
-        " member by hand (docs/runbook.md), and take the variables out once every member is healthy",
+        "etcdctl rejects a flag that is also set as an ETCDCTL_* variable, and this image has neither env nor sh to"
+        " unset the variables. The running pods keep their variables, and must not be restarted while a member is"
+        " down: replace the member by hand (docs/runbook.md), and remove the variables once every member is healthy",
     ),
     (
         "authentication failed",
-        "etcd's user has another password than the etcd pods: set it to theirs with `etcdctl user passwd`, because a"
-        " corrected Secret reaches a pod only when it restarts",
+        "the password of the etcd user differs from the password in the etcd pods: change the user's password to"
+        " match with `etcdctl user passwd`, because a corrected Secret reaches a pod only when the pod restarts",
     ),
-    ("cannot get resource", "grant get and create of pods/exec: deploy/kubernetes/rbac.yaml has all rights"),
+    (
+        "cannot get resource",
+        "grant get and create on pods/exec: deploy/kubernetes/rbac.yaml lists all permissions",
+    ),
     (
         "cannot create resource",
-        "grant get and create of pods/exec: deploy/kubernetes/rbac.yaml has all rights",
+        "grant get and create on pods/exec: deploy/kubernetes/rbac.yaml lists all permissions",
     ),
-    ("admission webhook", "ask its owner to admit exec into the etcd pods for this worker's identity"),
+    (
+        "admission webhook",
+        "ask the owner of that admission policy to allow exec into the etcd pods for this worker's identity",
+    ),
     (
         "ValidatingAdmissionPolicy",
-        "ask its owner to admit exec into the etcd pods for this worker's identity",
+        "ask the owner of that admission policy to allow exec into the etcd pods for this worker's identity",
     ),
-    ("is not valid for", "set tls-server-name in the kubeconfig to a name that the server's certificate has"),
-    ("exec was refused", "if a proxy answers, it has to pass WebSockets; NO_PROXY goes around it"),
-    ("x509", f"set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host the certificate names, or {FILES}"),
-    ("no such host", "set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host is found in the etcd container"),
+    ("is not valid for", "set tls-server-name in the kubeconfig to a name in the API server's certificate"),
+    (
+        "exec was refused",
+        "if the answer came from a proxy, configure the proxy to pass WebSockets, or bypass it with NO_PROXY",
+    ),
+    (
+        "x509",
+        f"set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host is in etcd's server certificate, or set {FILES}",
+    ),
+    (
+        "no such host",
+        "set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host name resolves in the etcd container",
+    ),
     ("no such file", f"set {FILES} to the files that etcdctl uses in the container"),
     ("tls:", f"set {FILES} to files that etcd accepts from a client"),
     ("executable file not found", "the image of the etcd container needs etcdctl on its PATH"),
 )
-OTHERWISE = (
-    "fix the cause in this message, then start again; if those members are down as well, see docs/restore.md"
+DEFAULT_REMEDY = (
+    "fix the reported error, then start again; if those members are down as well, see docs/restore.md"
 )
 
 
 @dataclass(frozen=True)
 class ReachedBy:
-    """The members of a user cluster, and one of the ways to reach them."""
+    """The address of a user cluster's members: namespace, container, and one set of etcdctl options."""
 
     user_cluster: str
     container: str
     etcdctl: EtcdctlAccess | None
 
 
-async def by_another_endpoint(
+async def try_other_accesses(
     state: PreflightState, survivors: Survivors, health: ClusterHealth, seconds: float
 ) -> ClusterHealth:
-    """If no member answers at first, try everything else that the container names, and keep the access that works.
+    """If no member answered, try the container's other endpoints and certificates, and store the options that work.
 
-    A server certificate may name only the pod, etcd may listen on its address alone, and the image may lack `env`.
+    A server certificate may name only the pod, etcd may listen only on the pod's address, and the image may lack `env`.
     """
     running = [pod for pod in health.silent if container_runs(state.pods[pod], state.container)]
     if health.statuses or not running:
@@ -87,25 +105,28 @@ async def by_another_endpoint(
 
 
 def other_accesses(container: Object, settings: Settings, namespace: str, said: str) -> list[EtcdctlAccess]:
-    """Return what is left to try after the first access, beginning with what the tool's words suggest."""
+    """Return the etcdctl options to try after the first set failed with the error `said`, the most promising first."""
     first, *others = accesses(container, settings, namespace)
     if NO_ENV in said:
         bare = [without_env(access, container) for access in (first, *others)]
         by_shell = [access.model_copy(update={"by_shell": True}) for access in (first, *others)]
         return [*(access for access in bare if not access.clear), *by_shell]
-    if NO_SHELL in said:  # to log in; a certificate is enough for the status
+    if NO_SHELL in said:  # sh is needed only to log in; a certificate is enough to read the status
         return [access.model_copy(update={"logs_in_as_root": False}) for access in (first, *others)]
-    # The client refuses the server's certificate with x509. A server that refuses the client's breaks the connection.
+    # "x509" means that the client rejected the server's certificate. A server that rejects the client's disconnects.
     other_endpoint_first = "x509" in said
     return sorted(others, key=lambda access: (access.cert == first.cert) is not other_endpoint_first)
 
 
 async def enough_answer(state: PreflightState, health: ClusterHealth) -> bool:
-    """Refuse unless a majority follows one leader: as a lost quorum only if the diagnosis says so."""
+    """Return whether a majority follows one leader, and refuse if not.
+
+    The refusal reports a lost quorum only if the diagnosis has found one.
+    """
     voters, answering = state.stateful_set["spec"]["replicas"], len(health.statuses)
     evidence, diagnosis = f"{answering} of {voters} members answer", state.diagnosis
     if len(state.statuses) >= quorum(voters):
-        _tell_access(state)
+        _report_access(state)
         return True
     not_asked = {
         pod: answer.words for pod, answer in health.silent.items() if not _is_down(state, pod, answer)
@@ -113,7 +134,7 @@ async def enough_answer(state: PreflightState, health: ClusterHealth) -> bool:
     if diagnosis and diagnosis.cure is Cure.RESTORE and answering >= quorum(voters):
         refuse_without_leader(state, health)
     elif diagnosis and diagnosis.cure is Cure.RESTORE:
-        evidence += f", not {health.why_silent or 'the missing pods'}: the quorum is lost"
+        evidence += f", so the quorum is lost; no answer from {health.why_silent or 'the missing pods'}"
         state.findings.refuse(
             "exactly one failed member", evidence, diagnosis.way_out or NO_QUORUM, fatal=True
         )
@@ -123,24 +144,25 @@ async def enough_answer(state: PreflightState, health: ClusterHealth) -> bool:
         state.findings.refuse("access to etcd", evidence, way_out(said), fatal=True)
     else:
         evidence += f" and follow {health.followed}, which gives no status: {health.why_silent}"
-        slow = "the members are slow, and the quorum may hold: check the load and the disks of their nodes"
+        slow = "the members answer too slowly, but may still have a quorum: check the load and the disks of their nodes"
         state.findings.refuse("access to etcd", evidence, slow, fatal=True)
     return False
 
 
-def _tell_access(state: PreflightState) -> None:
+def _report_access(state: PreflightState) -> None:
     access = state.etcdctl or documented_access(state.tools.settings)
     files = "without TLS" if access.endpoint.startswith("http://") else access.cert
-    cleared = f"; cleared: {', '.join(access.clear)}" if access.clear else ""
+    cleared = f"; variables unset: {', '.join(access.clear)}" if access.clear else ""
     state.findings.ok("access to etcd", f"etcdctl at {access.endpoint}, {files}{cleared}")
 
 
 def refuse_without_leader(state: PreflightState, health: ClusterHealth) -> None:
-    """Refuse if enough pods answer, but no member leads: members without a pod count for the quorum, too."""
+    """Refuse because enough pods answer but there is no leader. Members without a pod also count toward the quorum."""
     voters = state.stateful_set["spec"]["replicas"]
     evidence = (
-        f"{len(health.statuses)} of {voters} members answer and follow {health.followed}, so none can list the members;"
-        " either an election fails, or a member was added that has not started and counts for the quorum"
+        f"{len(health.statuses)} of {voters} members answer and follow {health.followed}, so the member list cannot be"
+        " read; either the leader election is failing, or an added member has not started and counts toward the"
+        " quorum"
     )
     state.findings.refuse("leader", evidence, f"start the member that is missing; {NO_QUORUM}", fatal=True)
 
@@ -150,6 +172,6 @@ def _is_down(state: PreflightState, pod: str, answer: CommandOutcome[MemberStatu
 
 
 def way_out(said: Collection[str]) -> str:
-    """Return what mends the first cause that is known among these messages."""
+    """Return the remedy for the first known error among these messages of etcdctl or the API server."""
     text = "\n".join(said)
-    return next((each for sign, each in WAYS_OUT if sign in text), OTHERWISE)
+    return next((each for sign, each in WAYS_OUT if sign in text), DEFAULT_REMEDY)

@@ -1,7 +1,7 @@
-"""Preflight: every right that a step uses, checked before anything changes. This is the only list of them.
+"""Preflight: checks every Kubernetes permission that a step uses. This module is the only list of these permissions.
 
-A missing right would otherwise fail a step in the middle, perhaps after the removal. A test compares this list with
-`deploy/kubernetes/rbac.yaml`.
+A missing permission would remedy fail a step midway, perhaps after the member was removed. A test compares this list
+with `deploy/kubernetes/rbac.yaml`.
 """
 
 import asyncio
@@ -22,7 +22,10 @@ from replace_etcd.toolbox import Toolbox
 
 @dataclass(frozen=True)
 class Right:
-    """One verb on one resource: in a namespace or (None) everywhere, on one object or (no name) on all of them."""
+    """An RBAC permission: one verb on one resource.
+
+    Without a `namespace` the permission is cluster-wide; without a `name` it covers all objects of the resource.
+    """
 
     verb: str
     group: str
@@ -37,7 +40,7 @@ class Right:
         return f"{self.verb} {what}{' ' + self.name if self.name else ''} ({where})"
 
     def is_granted_by(self, rule: Object) -> bool:
-        """Whether a rule that holds in its namespace grants it, as RBAC reads rules."""
+        """Whether an RBAC rule grants this permission, given that the rule applies in the permission's namespace."""
         names = rule.get("resourceNames") or []
         whole = f"{self.resource}/{self.subresource}" if self.subresource else self.resource
         every = f"*/{self.subresource}" if self.subresource else "*"
@@ -50,50 +53,57 @@ class Right:
 
 
 EVERYWHERE = "every.namespace"
-"""No namespace can have this name, nor a RoleBinding be in it: what holds there, a ClusterRoleBinding grants."""
-CONNECTIONS = 4  # a question takes less time than the TLS handshake of another connection
-GRANT = "grant them to the worker's identity: deploy/kubernetes/rbac.yaml has them all"
-GRANT_READING = f"without them, some checks of the new member can only warn: {GRANT}"
-FOR_PEOPLE = "without them no Events are written, or none are quoted where a pod cannot be created"
-FOR_DIAGNOSIS = f"without the log, a member that crashes is replaced although the cause is not known: {GRANT}"
-GRANT_NAMES = f"objects whose names are not known are not found without them: {GRANT}"
-GRANT_LIST = "grant list of configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"
+"""An invalid namespace name. No RoleBinding can exist there, so its rules come only from ClusterRoleBindings."""
+CONNECTIONS = 4  # an access review takes less time than the TLS handshake of another connection
+GRANT = "grant the missing permissions to the worker's identity: deploy/kubernetes/rbac.yaml lists them all"
+GRANT_READING = f"without these permissions, some checks of the new member can only warn: {GRANT}"
+WITHOUT_EVENTS = (
+    "without these permissions, the worker cannot write Events, or cannot quote the Events that say why a pod is not"
+    " created"
+)
+WITHOUT_LOGS = (
+    f"without access to pod logs, a crashing member is replaced although the cause is not known: {GRANT}"
+)
+GRANT_NAMES = (
+    f"without these permissions, the worker cannot find objects whose names it does not know: {GRANT}"
+)
+GRANT_LIST = "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"
 
 
 async def check_rights(state: PreflightState) -> None:
-    """Check each right, and name all that are missing."""
+    """Refuse if the worker lacks a required permission, warn if it lacks an optional one, and list them all."""
     settings = with_names(state.tools.settings, state.stateful_set_name, state.pdb_name)
     is_vendors = is_of_runbook(state.stateful_set, state.tools.settings.stateful_set)
     wanted = rights(settings, state.namespace, whole_node=state.drains_node, is_vendors=is_vendors)
     wanted += new_volume_rights(state.namespace) if state.request.new_volume else []
     if copy_name(settings) in (state.flag.original, state.flag.existing):
         wanted += copy_rights(settings, state.namespace)
-    helpful = (
-        ("permissions, for people", event_rights(state.namespace), FOR_PEOPLE),
-        ("permissions, for the diagnosis", log_rights(state.namespace), FOR_DIAGNOSIS),
+    optional = (
+        ("permissions, for people", event_rights(state.namespace), WITHOUT_EVENTS),
+        ("permissions, for the diagnosis", log_rights(state.namespace), WITHOUT_LOGS),
         ("permissions, for checks", template_rights(state.namespace), GRANT_READING),
         *([] if is_vendors else [("permissions, for names", name_rights(state.namespace), GRANT_NAMES)]),
     )
-    asked = [*wanted, *(right for _, rights, _ in helpful for right in rights)]
+    asked = [*wanted, *(right for _, rights, _ in optional for right in rights)]
     lacks = await missing_rights(state.tools, asked)
     missing = [str(right) for right in wanted if str(right) in lacks]
     state.findings.judge("permissions", not missing, evidence_of(missing, len(wanted)), GRANT)
-    for name, wanted, otherwise in helpful:
+    for name, wanted, remedy in optional:
         if missing := [str(right) for right in wanted if str(right) in lacks]:
-            state.findings.warn(name, evidence_of(missing, len(wanted)), otherwise)
+            state.findings.warn(name, evidence_of(missing, len(wanted)), remedy)
 
 
 def with_names(settings: Settings, stateful_set: str, pdb: str = "") -> Settings:
-    """Return the settings with the names of the objects in one user cluster, which its rights may be limited to."""
+    """Return the settings with the names of one user cluster's StatefulSet and PDB, to which RBAC may be restricted."""
     pdb = pdb or usual_budget_name(stateful_set, settings)
     return settings.model_copy(update={"stateful_set": stateful_set, "pdb": pdb})
 
 
 async def missing_rights(tools: Toolbox, wanted: list[Right]) -> list[str]:
-    """Return the rights that the worker's identity lacks, in words.
+    """Return a description of each wanted permission that the worker's identity lacks.
 
-    One question tells the rules that hold everywhere, and one those of a whole namespace. What they do not grant is
-    asked with a SelfSubjectAccessReview each.
+    One SelfSubjectRulesReview returns the cluster-wide rules, and one more returns the rules of a namespace. Each
+    permission that those rules do not grant is checked with a SelfSubjectAccessReview.
     """
     rules = {EVERYWHERE: await tools.cluster.rules(EVERYWHERE)}
 
@@ -104,12 +114,12 @@ async def missing_rights(tools: Toolbox, wanted: list[Right]) -> list[str]:
     for name, number in Counter(right.namespace for right in wanted if not is_known(right)).items():
         if name is not None and number > 1:
             rules[name] = await tools.cluster.rules(name)
-    turns = asyncio.Semaphore(CONNECTIONS)
+    connections = asyncio.Semaphore(CONNECTIONS)
 
     async def is_granted(right: Right) -> bool:
         if is_known(right):
             return True
-        async with turns:
+        async with connections:
             return await tools.cluster.permitted(
                 right.verb,
                 right.group,
@@ -124,16 +134,17 @@ async def missing_rights(tools: Toolbox, wanted: list[Right]) -> list[str]:
 
 
 def evidence_of(missing: list[str], asked: int) -> str:
-    """Write the result of the check."""
-    return f"missing: {', '.join(missing)}" if missing else f"all {asked} are granted"
+    """Format the evidence of a permission check: the missing permissions, or how many are granted."""
+    return f"missing: {', '.join(missing)}" if missing else f"all {asked} permissions are granted"
 
 
 def rights(
     settings: Settings, user_cluster: str, *, whole_node: bool, is_vendors: bool = True
 ) -> list[Right]:
-    """Return each right that a replacement in this user cluster needs.
+    """Return the permissions that a replacement in this user cluster requires.
 
-    `whole_node` adds those of the drain; `is_vendors` that on the vendor's object, which other products lack.
+    `whole_node` adds the permissions to drain a node. `is_vendors` adds the permission to read the OnPremUserCluster of
+    GKE on-prem, which other products do not have.
     """
     return [
         *_namespace_rights(settings, user_cluster),
@@ -145,25 +156,25 @@ def rights(
 
 
 def event_rights(user_cluster: str) -> list[Right]:
-    """Return the rights to write Events, and to quote them; a replacement also works without them."""
+    """Return the optional permissions to create Events, and to list Events so that messages can quote them."""
     return [Right(verb, "", "events", namespace=user_cluster) for verb in ("create", "list")]
 
 
 def log_rights(user_cluster: str) -> list[Right]:
-    """Return the right to read why a member crashes; a replacement also works without it."""
+    """Return the optional permission to read pod logs, which show why a member crashes."""
     return [Right("get", "", "pods", "log", user_cluster)]
 
 
 def template_rights(user_cluster: str) -> list[Right]:
-    """Return the rights to read the Service and the ConfigMaps that the pod template names, whatever they are called.
+    """Return the optional permissions to read any Service and ConfigMap that the pod template may refer to.
 
-    Without them a replacement goes on, and what cannot be read is a warning.
+    Without these permissions the replacement continues, and the preflight warns about each object that it cannot read.
     """
     return [Right("get", "", resource, namespace=user_cluster) for resource in ("services", "configmaps")]
 
 
 def name_rights(user_cluster: str) -> list[Right]:
-    """Return the rights for products other than the vendor's: to find their objects, and to widen their Service."""
+    """Return the permissions to list StatefulSets and PDBs and to patch Services, which GKE on-prem does not need."""
     return [
         Right("list", "apps", "statefulsets", namespace=user_cluster),
         Right("list", "policy", "poddisruptionbudgets", namespace=user_cluster),
@@ -172,7 +183,7 @@ def name_rights(user_cluster: str) -> list[Right]:
 
 
 def new_volume_rights(user_cluster: str) -> list[Right]:
-    """Return the rights to leave a volume on a dead node: to keep it, and to let its claim be created again."""
+    """Return the permissions for `--new-volume`: to retain the old volume, delete its claim, and find a new volume."""
     return [
         Right("delete", "", "persistentvolumeclaims", namespace=user_cluster),
         Right("list", "", "persistentvolumes"),
@@ -182,7 +193,7 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
 
 
 def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
-    """Return the rights on the copy of a ConfigMap that has the flag `--initial-cluster-state`."""
+    """Return the permissions on the temporary copy of a ConfigMap that contains `--initial-cluster-state`."""
     name = copy_name(settings)
     return [
         Right(verb, "", "configmaps", namespace=user_cluster, name=name)
@@ -191,12 +202,12 @@ def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
 
 
 def common_rights(settings: Settings) -> list[Right]:
-    """Return the rights that are needed for every user cluster."""
+    """Return the permissions that do not depend on the user cluster."""
     return [*_shared_rights(settings), *_cluster_rights(), *_drain_rights()]
 
 
 def janitor_rights(settings: Settings) -> list[Right]:
-    """Return the rights to find the records of runs that were ended from outside."""
+    """Return the permissions with which the janitor finds the records of runs that were ended from outside."""
     if settings.janitor_interval_seconds == 0:
         return []
     if not settings.namespaces:
@@ -206,25 +217,26 @@ def janitor_rights(settings: Settings) -> list[Right]:
     ]
 
 
-def _namespace_rights(settings: Settings, space: str) -> Iterable[Right]:
-    """A right to create has no name. The pods are the failed one, the survivors and the utility Pod."""
+def _namespace_rights(settings: Settings, namespace: str) -> Iterable[Right]:
+    """Yield the permissions in the user cluster's namespace.
+
+    RBAC cannot restrict `create` to a name. The pods concerned are the failed pod, the survivors and the utility Pod.
+    """
     for verb in ("get", "list", "watch", "create", "delete"):
-        yield Right(verb, "", "pods", namespace=space)
-    yield Right("create", "", "pods", "eviction", space)
-    for verb in (
-        "get",
-        "create",
-    ):  # an exec by WebSocket is a get, and since Kubernetes 1.35 a create as well
-        yield Right(verb, "", "pods", "exec", space)
+        yield Right(verb, "", "pods", namespace=namespace)
+    yield Right("create", "", "pods", "eviction", namespace)
+    # An exec over WebSocket needs get, and since Kubernetes 1.35 also create.
+    for verb in ("get", "create"):
+        yield Right(verb, "", "pods", "exec", namespace)
     for verb in ("get", "list", "watch", "patch"):
-        yield Right(verb, "apps", "statefulsets", namespace=space, name=settings.stateful_set)
-    yield Right("create", "policy", "poddisruptionbudgets", namespace=space)
+        yield Right(verb, "apps", "statefulsets", namespace=namespace, name=settings.stateful_set)
+    yield Right("create", "policy", "poddisruptionbudgets", namespace=namespace)
     for verb in ("get", "patch", "delete"):
-        yield Right(verb, "policy", "poddisruptionbudgets", namespace=space, name=settings.pdb)
-    yield Right("create", "", "configmaps", namespace=space)
+        yield Right(verb, "policy", "poddisruptionbudgets", namespace=namespace, name=settings.pdb)
+    yield Right("create", "", "configmaps", namespace=namespace)
     for verb in ("get", "update", "delete"):
-        yield Right(verb, "", "configmaps", namespace=space, name=settings.record)
-    yield Right("get", "", "persistentvolumeclaims", namespace=space)
+        yield Right(verb, "", "configmaps", namespace=namespace, name=settings.record)
+    yield Right("get", "", "persistentvolumeclaims", namespace=namespace)
 
 
 def _owner_rights(settings: Settings, user_cluster: str) -> Iterable[Right]:

@@ -1,9 +1,10 @@
-"""Preflight: who administers an etcd whose authentication is on, if its own pods have no identity of root.
+"""Preflight: plans a client Pod with root's credentials, if etcd requires authentication and its pods lack them.
 
-The preflight changes nothing, so the Pod with root's certificate or password is only planned here. What needs no root
-is known without it: the members' status, their list and the alarms (seen on 3.5.1, 3.5.35 and 3.6.16).
+The preflight changes nothing, so the client Pod is only planned here. The members' status, the member list and the
+alarms can be read without root (observed on 3.5.1, 3.5.35 and 3.6.16).
 
-Whoever may start a replacement may not have any Secret mounted: the request chooses among those of the settings.
+Permission to start a replacement must not allow mounting an arbitrary Secret, so the request can only choose among the
+Secrets that the settings allow.
 """
 
 from replace_etcd.errors import CommandFailed
@@ -20,50 +21,57 @@ ASK_FOR_SECRET = (
     " password"
 )
 NO_ENDPOINT = (
-    "no other Pod can administer it, because no URLs with the pods' names are known for its members: the certificate in"
-    " the etcd pods needs the common name root"
+    "a separate client Pod cannot administer etcd, because the members advertise no client URLs that contain their"
+    " pod names: give the etcd pods a certificate with the common name root"
 )
 
 
 def check_client_secret(state: PreflightState) -> None:
-    """Refuse a Secret that the request names and the settings do not."""
+    """Refuse if the request names a client Secret that the worker's settings do not allow."""
     wanted, allowed = state.request.client_secret, _allowed_secrets(state)
     if wanted and wanted not in allowed:
-        evidence = f"this worker may not mount Secret {wanted}, only {', '.join(allowed) or 'none'}"
-        way_out = f"add it to the worker's setting {SETTING}, which takes several names, separated by commas"
+        evidence = (
+            f"this worker may not mount Secret {wanted}; allowed Secrets: {', '.join(allowed) or 'none'}"
+        )
+        way_out = f"add the Secret to the worker's setting {SETTING}, which takes several names, separated by commas"
         state.findings.refuse("client Secret", evidence, way_out)
 
 
 def plan_client_pod(state: PreflightState) -> str:
-    """Plan the Pod, with the Secret of the request, the settings or a known product; return what has to be done first.
+    """Choose the client Pod's Secret and endpoint; return "" on success, otherwise the remedy.
 
-    Empty if it is planned.
+    The Secret comes from the request, the settings or a known product.
     """
     allowed, endpoint = _allowed_secrets(state), endpoint_of_each(state.survivors)
-    secret = state.request.client_secret or _usual_secret(state)
+    secret = state.request.client_secret or _default_secret(state)
     if not endpoint:
         return NO_ENDPOINT
     if secret not in allowed:
-        return f"choose one with --client-secret: {', '.join(allowed)}" if allowed else ASK_FOR_SECRET
+        return (
+            f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
+            if allowed
+            else ASK_FOR_SECRET
+        )
     state.client_secret, state.client_password_key, state.client_endpoint = secret, allowed[secret], endpoint
     evidence = (
-        f"it is on, and the etcd pods have no identity of root: a Pod with Secret {secret} is to administer etcd."
-        " It compares hashkv, too, before anything is removed"
+        f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {secret} will"
+        " administer etcd, and will compare the survivors' hashkv before the member is removed"
     )
     state.findings.ok("authentication", evidence)
     return ""
 
 
 def _allowed_secrets(state: PreflightState) -> dict[str, str]:
-    """Return the Secrets that the Pod may mount, each with the key of root's password, if it has no certificate."""
+    """Map each Secret that the client Pod may mount to the key of root's password, or to "" if it has a certificate."""
     entries = [_secret_of_product(state), *state.tools.settings.client_secrets]
     return dict(_name_and_key(state, entry) for entry in entries if entry)
 
 
-def _usual_secret(state: PreflightState) -> str:
-    """Return the one that nobody has to choose.
+def _default_secret(state: PreflightState) -> str:
+    """Return the Secret to use if the request names none.
 
-    It is that of the unfinished replacement, the only one of the settings, or a known product's.
+    In order of preference: the Secret of the unfinished replacement, the only Secret in the settings, or the Secret of
+    a known product.
     """
     if state.record and state.record.target and state.record.target.client_secret:
         return state.record.target.client_secret
@@ -83,7 +91,7 @@ def _name_and_key(state: PreflightState, entry: str) -> tuple[str, str]:
 
 async def choose_client_endpoint(state: PreflightState) -> None:
     """If the members advertise several client URLs, choose the first at which one survivor reaches another."""
-    patterns = _patterns(state.survivors)
+    patterns = _client_url_patterns(state.survivors)
     if not state.client_secret or len(patterns) < 2:
         return
     asking, asked = state.survivors[0], state.survivors[-1]
@@ -98,15 +106,15 @@ async def choose_client_endpoint(state: PreflightState) -> None:
             state.client_endpoint = pattern
             return
     evidence = f"{asking.pod} reaches no client URL of {asked.pod}: {'; '.join(failures)}"
-    state.findings.warn("client URLs", f"{evidence}; the client Pod tries the first one before the removal")
+    state.findings.warn("client URLs", f"{evidence}; the client Pod tries the first URL before the removal")
 
 
 def endpoint_of_each(survivors: list[Survivor]) -> str:
     """Return the URL at which other pods reach a member, with `{pod}` for its pod; empty if there is none."""
-    return next(iter(_patterns(survivors)), "")
+    return next(iter(_client_url_patterns(survivors)), "")
 
 
-def _patterns(survivors: list[Survivor]) -> list[str]:
+def _client_url_patterns(survivors: list[Survivor]) -> list[str]:
     """Return the client URLs that every survivor advertises with the name of its own pod."""
     of_each = [
         [url.replace(each.pod, POD) for url in each.client_urls] for each in survivors if each.client_urls

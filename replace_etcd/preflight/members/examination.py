@@ -1,7 +1,7 @@
-"""Asks every member, and collects the evidence about those that are not in the majority; for `plan` and `doctor`.
+"""Queries every member, and collects evidence about the members outside the majority, for `plan` and `doctor`.
 
-One reading can mislead: a leader has just died, a container is about to restart, an answer is slow. So the members are
-asked again until the diagnosis is conclusive, or until the caller's patience ends.
+A single query can mislead: a leader has just died, a container is about to restart, or an answer is slow. So the
+members are queried again until the diagnosis is conclusive, or until the caller's time limits expire.
 """
 
 import asyncio
@@ -13,13 +13,13 @@ from replace_etcd.cluster import NODE, STATEFUL_SET
 from replace_etcd.diagnosis.collect import (
     collect_member,
     collect_node,
-    must_have_been_sent,
     now_of,
+    raise_if_not_sent,
     refresh_pod,
 )
 from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.majority import largest_following
+from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
@@ -27,102 +27,103 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, MemberDiagnosis
-from replace_etcd.preflight.credentials.etcd_access import by_another_endpoint
+from replace_etcd.preflight.credentials.etcd_access import try_other_accesses
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 
-TRIES = 2  # one lost connection is no failed member
+TRIES = 2  # a single lost connection does not mean that the member has failed
 
 
 @dataclass(frozen=True)
-class Patience:
-    """How long to wait, in seconds."""
+class WaitLimits:
+    """How long an examination waits for each kind of temporary condition, in seconds."""
 
     answer: float
     slow_answer: float = 0.0
-    """For a second question to a member that runs and has not answered: a slow answer is not a missing one."""
+    """The timeout of a second query to a running member that has not answered, so that a slow member is not failed."""
     election: float = 0.0
-    """For a leader, and for a running member that does not follow the leader."""
+    """The wait for a leader election, and for a running member to follow the leader."""
     start: float = 0.0
-    """For a container that starts, and for silent members that run while there is no majority."""
+    """The wait for a starting container, and for running members that do not answer while there is no majority."""
     defragmentation: float = 0.0
     pause: float = 0.3
 
 
 @dataclass(frozen=True)
 class Examination:
-    """The last reading of an etcd."""
+    """The result of the last round of queries to the members."""
 
     health: ClusterHealth
     evidence: Evidence
-    held: list[str]
-    """The pods whose members list the members and give no status, as during a defragmentation."""
+    locked: list[str]
+    """The pods whose members answer `member list` but not `endpoint status`, as during a defragmentation."""
 
 
-async def examine(state: PreflightState, patience: Patience, *, is_resumed: bool = False) -> Examination:
-    """Read until more waiting would not change the diagnosis.
+async def examine(state: PreflightState, limits: WaitLimits, *, is_resumed: bool = False) -> Examination:
+    """Query the members repeatedly, until more waiting would not change the diagnosis.
 
-    A run that `is_resumed` does not wait for its replica, whose pod the run itself has stopped or started.
+    With `is_resumed`, the failed replica is not waited for, because the replacement itself stopped or started its pod.
     """
     survivors, begun = Survivors(state.tools), time.monotonic()
-    health = await by_another_endpoint(
-        state, survivors, await _ask(state, survivors, patience), patience.answer
-    )
+    health = await try_other_accesses(state, survivors, await _ask(state, survivors, limits), limits.answer)
     is_first = True
     while True:
-        health, held = await _ask_silent_again(state, survivors, health, patience)
-        found = Examination(health, await _collect(state, health, held), held)
-        limit, awaited = _worth_waiting(found, patience, is_resumed=is_resumed)
+        health, locked = await _ask_silent_again(state, survivors, health, limits)
+        found = Examination(health, await _collect(state, health, locked), locked)
+        limit, awaited = _worth_waiting(found, limits, is_resumed=is_resumed)
         if health.leader is None:
-            # Fails where the API server is away: members that it could not ask are not lost.
+            # Raises if the API server is unreachable, so that its outage is not reported as a lost quorum.
             await state.tools.cluster.get(STATEFUL_SET, state.stateful_set_name, state.namespace)
         if not limit or (not is_first and time.monotonic() - begun >= limit):
             return found
         is_first = False
         report_progress(f"waiting for {awaited}")
-        await asyncio.sleep(patience.pause)
-        health = await _ask(state, survivors, patience)
+        await asyncio.sleep(limits.pause)
+        health = await _ask(state, survivors, limits)
 
 
-async def _ask(state: PreflightState, survivors: Survivors, patience: Patience) -> ClusterHealth:
+async def _ask(state: PreflightState, survivors: Survivors, limits: WaitLimits) -> ClusterHealth:
     state.asked_at = time.monotonic()
-    health = await read_statuses(survivors, state, state.pods, seconds=patience.answer, tries=TRIES)
-    must_have_been_sent(health.silent.values())
+    health = await read_statuses(survivors, state, state.pods, seconds=limits.answer, tries=TRIES)
+    raise_if_not_sent(health.silent.values())
     return health
 
 
 async def _ask_silent_again(
-    state: PreflightState, survivors: Survivors, health: ClusterHealth, patience: Patience
+    state: PreflightState, survivors: Survivors, health: ClusterHealth, limits: WaitLimits
 ) -> tuple[ClusterHealth, list[str]]:
-    """Give each silent member that runs more time; return the new health, and the pods whose database is held.
+    """Query running members that did not answer again, with a longer timeout.
 
-    A defragmentation locks the database: `endpoint status`, `get`, `hashkv` and `alarm list` wait until it has
-    ended, `member list` does not (seen on 3.5.1 and 3.6.16). A container that does not run holds none.
+    Returns the updated health, and the pods whose database is locked. A defragmentation locks the database: `endpoint
+    status`, `get`, `hashkv` and `alarm list` block until it ends, but `member list` does not (observed on 3.5.1 and
+    3.6.16). A container that is not running holds no lock.
     """
     running = [pod for pod in health.silent if container_runs(state.pods[pod], state.container)]
-    if not running or not patience.slow_answer:
+    if not running or not limits.slow_answer:
         return health, []
-    asked = (partial(survivors.members_by, state, pod, seconds=patience.answer) for pod in running)
-    late, lists = await gather(
-        read_statuses(survivors, state, running, seconds=patience.slow_answer),
+    asked = (partial(survivors.members_by, state, pod, seconds=limits.answer) for pod in running)
+    second, lists = await gather(
+        read_statuses(survivors, state, running, seconds=limits.slow_answer),
         gather(*(answer_of(ask, tries=TRIES) for ask in asked)),
     )
-    must_have_been_sent([*late.silent.values(), *lists])
-    silent = {pod: answer for pod, answer in health.silent.items() if pod not in late.statuses}
-    held = [
+    raise_if_not_sent([*second.silent.values(), *lists])
+    silent = {pod: answer for pod, answer in health.silent.items() if pod not in second.statuses}
+    locked = [
         pod for pod, answer in zip(running, lists, strict=True) if answer.value is not None and pod in silent
     ]
-    return ClusterHealth(dict(sorted((health.statuses | late.statuses).items())), silent), held
+    return ClusterHealth(dict(sorted((health.statuses | second.statuses).items())), silent), locked
 
 
-async def _collect(state: PreflightState, health: ClusterHealth, held: list[str]) -> Evidence:
-    cluster, following = state.tools.cluster, largest_following(health.statuses)
+async def _collect(state: PreflightState, health: ClusterHealth, locked: list[str]) -> Evidence:
+    cluster, following = state.tools.cluster, largest_group_with_leader(health.statuses)
 
-    async def of(name: str) -> MemberEvidence:
+    async def evidence_of(name: str) -> MemberEvidence:
         status = health.statuses.get(name)
         answer = CommandOutcome(value=status) if status else health.silent.get(name)
-        member = MemberEvidence(name, state.container, state.pods.get(name), answer, is_held=name in held)
+        member = MemberEvidence(
+            name, state.container, state.pods.get(name), answer, is_database_locked=name in locked
+        )
         if name in following:
             return member
         member = await refresh_pod(cluster, state.namespace, member)
@@ -131,36 +132,42 @@ async def _collect(state: PreflightState, health: ClusterHealth, held: list[str]
         member = await collect_member(cluster, state.namespace, member)
         try:
             return await collect_node(cluster, member, await cluster.find(NODE))
-        except Forbidden:  # the check of the rights names it
+        except Forbidden:  # the permissions check reports this
             return member
 
-    members = await gather(*(of(name) for name in pod_names(state.stateful_set)))
+    members = await gather(*(evidence_of(name) for name in pod_names(state.stateful_set)))
     return Evidence(state.stateful_set, list(members), now_of(cluster))
 
 
-def _worth_waiting(found: Examination, patience: Patience, *, is_resumed: bool) -> tuple[float, str]:
-    """Return until when another reading may tell more, in seconds from the first one, and what is waited for."""
-    if found.held:
-        return patience.defragmentation, f"{', '.join(found.held)}: a defragmentation holds its database"
+def _worth_waiting(found: Examination, limits: WaitLimits, *, is_resumed: bool) -> tuple[float, str]:
+    """Return how long further queries may change the diagnosis, in seconds since the first, and what is awaited."""
+    if found.locked:
+        return (
+            limits.defragmentation,
+            f"{', '.join(found.locked)}, whose database is locked by a defragmentation",
+        )
     members = {member.name: member for member in found.evidence.members}
-    diagnosis, following = diagnose(found.evidence), largest_following(found.health.statuses)
+    diagnosis, following = diagnose(found.evidence), largest_group_with_leader(found.health.statuses)
     if len(following) < quorum(len(members)):
         may_answer = any(members[pod].is_running for pod in found.health.silent if pod in members)
-        return patience.start if may_answer else patience.election, "a majority that follows one leader"
+        return limits.start if may_answer else limits.election, "a majority that follows one leader"
     if replace(found.health, statuses=following).leader is None:
-        return patience.election, "an election"
-    waits = [(_may_change(failed, members[failed.pod], patience), str(failed)) for failed in diagnosis.failed]
+        return limits.election, "an election"
+    waits = [
+        (_seconds_until_conclusive(failed, members[failed.pod], limits), str(failed))
+        for failed in diagnosis.failed
+    ]
     return (0.0, "") if is_resumed else max(waits, default=(0.0, ""))
 
 
-def _may_change(failed: MemberDiagnosis, member: MemberEvidence, patience: Patience) -> float:
+def _seconds_until_conclusive(failed: MemberDiagnosis, member: MemberEvidence, limits: WaitLimits) -> float:
     """Return for how many seconds the diagnosis of one member may still change by itself."""
     if failed.cause.cure is Cure.WAIT:
-        return patience.start
+        return limits.start
     if member.is_running and failed.cause.cure is Cure.REPAIR:
-        return patience.election
-    # A leader that was cut off just now names itself until its election time-out is over.
+        return limits.election
+    # A leader that has just been cut off reports itself as the leader until its election timeout expires.
     may_step_down = member.status is not None and failed.cause is Cause.OTHER_CLUSTER
-    # These two rest on what a log lacks, and the log may have been that of a run which had only just begun.
+    # These causes are inferred from missing log lines, which a container that has just started may still write.
     may_log_more = failed.cause in (Cause.CONTAINER, Cause.UNKNOWN_ERROR)
-    return patience.election / 3 if may_step_down or may_log_more else 0.0
+    return limits.election / 3 if may_step_down or may_log_more else 0.0

@@ -1,4 +1,4 @@
-"""Preflight: which member has failed, and which pod is its own."""
+"""Preflight: identifies the failed member, and the replica that it belongs to."""
 
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.etcd.health import ClusterHealth
@@ -18,7 +18,10 @@ from replace_etcd.preflight.state import PreflightState
 
 
 def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
-    """Find the one failed member as the one that no pod answers for, or its successor that has not joined yet."""
+    """Identify the one listed member that did not answer, and its replica; refuse and return False if that fails.
+
+    In a resumed replacement, the member may already be removed, or may be the new member that has not joined yet.
+    """
     answered = {status.member_id for status in state.statuses.values()}
     failed = [member for member in state.members if member.id not in answered]
     silent = list(health.silent)
@@ -26,13 +29,15 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
         refuse_members_without_pod(state, strangers)
         return False
     if len(failed) > 1:
-        evidence = f"{listing(failed)} have failed; {len(state.statuses)} of {state.voters} answer"
+        evidence = f"{describe_members(failed)} have failed; {len(state.statuses)} of {state.voters} answer"
         state.findings.refuse(
             "exactly one failed member", evidence, _one_at_a_time(state, failed), fatal=True
         )
         return False
     silent = _without_pods_for_later(state, failed, silent)
-    evidence = f"failed: {listing(failed) or 'none'}; pods without an answer: {', '.join(silent) or 'none'}"
+    evidence = (
+        f"failed: {describe_members(failed) or 'none'}; pods without an answer: {', '.join(silent) or 'none'}"
+    )
     if len(failed) == 1 and len(silent) == 1:
         state.failed_member, state.replica = failed[0], silent[0]
         resume_with_silent_member(state, failed[0])
@@ -40,20 +45,20 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
         way_out = _nothing_to_replace(state)
         state.findings.refuse("exactly one failed member", evidence, way_out, fatal=True)
         return False
-    if not _is_the_named_one(state) or not _has_peer_url(state):
+    if not _matches_requested_replica(state) or not _has_peer_url(state):
         return False
     if others := state.pods_without_member:
-        evidence += f"; {', '.join(others)} has no member: start again for it after this replacement"
+        evidence += f"; {', '.join(others)} has no member and needs its own replacement after this one"
     state.findings.ok("exactly one failed member", evidence)
     urls = reachable_urls(state.failed_member, state.members)
     state.failed_member = state.failed_member.model_copy(update={"client_urls": urls})
     state.survivors = _survivors(state)
-    _same_name(state)
+    _check_member_matches_pod(state)
     return True
 
 
 def _without_pods_for_later(state: PreflightState, failed: list[Member], silent: list[str]) -> list[str]:
-    """Return the one silent pod to replace now, if the members of the others were removed before."""
+    """Choose which of several unresponsive pods to replace now; the others, whose members were removed, must wait."""
     if len(silent) < 2:
         return silent
     named = state.request.failed_replica
@@ -63,16 +68,18 @@ def _without_pods_for_later(state: PreflightState, failed: list[Member], silent:
     return [first]
 
 
-def _is_the_named_one(state: PreflightState) -> bool:
+def _matches_requested_replica(state: PreflightState) -> bool:
     named, name = state.request.failed_replica, "the named replica"
     if named is None or named == state.replica:
         return True
     if named in state.pods_without_member:
         evidence = f"{named} has no member, and the failed member of {state.replica} is still listed"
-        way_out = f"replace {state.replica} first: etcd adds no member while a listed one is not connected"
+        way_out = (
+            f"replace {state.replica} first: etcd adds no member while an existing member is disconnected"
+        )
     else:
         evidence = f"{named} answers and is healthy"
-        way_out = f"the failed replica is {state.replica}; name that one, or none"
+        way_out = f"the failed replica is {state.replica}; name that replica in the request, or name none"
     state.findings.refuse(name, evidence, way_out, fatal=True)
     return False
 
@@ -92,14 +99,14 @@ def _survivors(state: PreflightState) -> list[Survivor]:
 
 
 def _one_at_a_time(state: PreflightState, failed: list[Member]) -> WayOut:
-    """The others have the quorum, or nobody would have listed the members."""
+    """Return the remedy for several failed members. The quorum holds, or the member list could not have been read."""
     named = state.request.failed_replica
     later = next((member for member in failed if named is None or not belongs_to(member, named)), failed[0])
     command = command_for_people(state, ["member", "remove", later.id])
     sentence = (
-        "no data is lost, because the others have the quorum, but etcd adds no member while a listed one is not"
-        f" connected: bring one of them back; or remove {later.name or later.id}, and start again for the other one"
-        " first"
+        "no data is lost, because the healthy members have a quorum, but etcd adds no member while an existing member"
+        f" is disconnected: recover one of the failed members; or remove {later.name or later.id}, and replace the"
+        " other failed member first"
     )
     return WayOut(sentence=sentence, commands=[command])
 
@@ -109,7 +116,7 @@ def _has_peer_url(state: PreflightState) -> bool:
         return True
     evidence = f"the peer URL of {state.replica} cannot be derived from its template or the other members"
     command = command_for_people(state, ["member", "add", state.failed_member.name, "--peer-urls=URL"])
-    sentence = "add the member with its URL, then start again, and the run continues from there"
+    sentence = "add the member with its peer URL, then start again to resume the replacement"
     way_out = WayOut(sentence=sentence, commands=[command])
     state.findings.refuse("peer URL", evidence, way_out, fatal=True)
     return False
@@ -122,35 +129,45 @@ def _nothing_to_replace(state: PreflightState) -> WayOut | str:
     if record is not None:
         take_over = f"replace-etcd take-over {state.user_cluster} --reason 'it has recovered'"
         if record.run_id == state.run_id:
-            sentence = "it has recovered; to put everything back, `resolve` with `abandon`, then take the record over"
+            sentence = (
+                "the member has recovered; to roll back the changes, `resolve` with `abandon`, then take over the"
+                " record"
+            )
             return WayOut(sentence=sentence, commands=[take_over])
         if record.outcome is not None:
             return WayOut(
-                sentence="it has recovered; undo the changes of the earlier run with", commands=[take_over]
+                sentence="the member has recovered; roll back the changes of the earlier run with",
+                commands=[take_over],
             )
-        return "it has recovered; RestoreInterruptedReplacement puts back what the earlier run has left"
+        return (
+            "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
+            " earlier run"
+        )
     return NOTHING_TO_REPLACE
 
 
-def _same_name(state: PreflightState) -> None:
-    """The member and the pod belong together by name, or by the host of a peer URL."""
+def _check_member_matches_pod(state: PreflightState) -> None:
+    """Check that the member matches the pod, by its name or its peer URL, and that a new pod keeps the peer URL."""
     member, replica = state.failed_member, state.replica
     hosts = [url.split("//")[-1].split(":")[0].split(".")[0] for url in member.peer_urls]
     evidence = f"member {member.id} is {member.name or 'not named'} at {', '.join(member.peer_urls)}"
     if moving := [url for url in member.peer_urls if is_address(url)]:
         way_out = (
-            "its next pod has another address: give the members peer URLs by name (etcdctl member update)"
+            "the new pod will get a different IP address: give the members peer URLs with host names (etcdctl member"
+            " update)"
         )
-        refusal = f"{evidence}: {', '.join(moving)} is an address, and pods do not keep theirs"
+        refusal = f"{evidence}: {', '.join(moving)} is an IP address, which changes when the pod is recreated"
         if not state.pods[replica]["spec"].get("hostNetwork"):
             state.findings.refuse("member and pod", refusal, way_out)
             return
     if replica in (member.name, *hosts):
         state.findings.ok("member and pod", evidence)
     else:
-        state.findings.warn("member and pod", f"{evidence}; paired with {replica} because all others answer")
+        state.findings.warn(
+            "member and pod", f"{evidence}; paired with {replica} because all other pods answer"
+        )
 
 
-def listing(members: list[Member]) -> str:
-    """Members by name and id, for people."""
+def describe_members(members: list[Member]) -> str:
+    """Format members for a message: the name, or the peer URL if there is no name, and the ID of each."""
     return ", ".join(f"{member.name or member.peer_urls[0]} {member.id}" for member in members)

@@ -1,4 +1,4 @@
-"""Preflight: whether the survivors bear the removal of the failed member, and agree on what they hold."""
+"""Preflight: checks that the survivors keep the quorum without the failed member, and that they have the same data."""
 
 import re
 
@@ -21,7 +21,7 @@ NO_ANSWER = "find out why these members report their status but fail this comman
 
 
 def check_statuses(state: PreflightState) -> None:
-    """What follows from the statuses and the member list."""
+    """Check the survivors for learners, a common leader, a common cluster ID, the quorum, and close Raft indexes."""
     judge, members = state.findings.judge, state.members
     answering = ClusterHealth(state.statuses)
     survivors = ClusterHealth({each.pod: state.statuses[each.pod] for each in state.survivors})
@@ -29,14 +29,21 @@ def check_statuses(state: PreflightState) -> None:
     learners = [member.id for member in members if member.learner and member.id not in own]
     said = f"learners: {', '.join(learners) or 'none'}"
     commands = [command_for_people(state, ["member", "remove", each]) for each in learners]
-    judge("no learner", not learners, said, WayOut(sentence="promote it, or remove it", commands=commands))
+    judge(
+        "no learner",
+        not learners,
+        said,
+        WayOut(sentence="promote the learner, or remove it", commands=commands),
+    )
     said = f"leader: {survivors.followed}"
     is_led = answering.leader is not None or (
         state.is_proved_wrong and survivors.followed == state.failed_member.id
     )
     judge("leader", is_led, said, "wait for an election, then start again")
     said = f"cluster ids: {', '.join(survivors.clusters)}"
-    judge("one cluster", len(survivors.clusters) == 1, said, "the members are of two clusters")
+    judge(
+        "one cluster", len(survivors.clusters) == 1, said, "the survivors belong to different etcd clusters"
+    )
     _check_quorum(state)
     distance = survivors.raft_distance
     way_out = "wait until the slow survivor has caught up"
@@ -47,13 +54,17 @@ def _check_quorum(state: PreflightState) -> None:
     voters, healthy = state.voters, len(state.survivors)
     version = next(iter(state.statuses.values())).version
     spare = tolerance_while_replacing(voters, healthy, learner=state.joins_as_learner(version))
-    margin = f"{spare} more may fail meanwhile" if spare > 0 else "one more failure would lose the quorum"
+    margin = (
+        f"{spare} more may fail during the replacement"
+        if spare > 0
+        else "one more failure would lose the quorum"
+    )
     evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
     state.findings.judge("quorum", spare >= 0, evidence, NO_QUORUM)
 
 
 def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
-    """An alarm of the failed member goes with it; any other refuses."""
+    """Refuse if an alarm is active, unless it belongs to the failed member and is disarmed after the removal."""
     theirs = [alarm for alarm in alarms if _is_of_failed_member(state, alarm)]
     others = [str(alarm) for alarm in alarms if alarm not in theirs]
     if theirs:
@@ -61,12 +72,18 @@ def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
         state.findings.warn("alarm of the failed member", evidence)
         if state.resume is not None and state.is_removed:
             state.resume = state.resume.model_copy(update={"alarm_stands": True})
-    way_out = "fix its cause and disarm it first"
-    state.findings.judge("no alarm", not others, ", ".join(others) or "none", way_out)
+    way_out = "fix the cause of the alarm, and disarm the alarm first"
+    state.findings.judge(
+        "no alarm", not others, ", ".join(others) or "the survivors have no active alarm", way_out
+    )
 
 
 def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
-    """In a half-done replacement that member may be removed, and its id unknown: then the id is not listed any more."""
+    """Whether the alarm belongs to the failed member.
+
+    In a resumed replacement that member may be removed and its ID unknown. An alarm whose member ID is no longer in the
+    member list then counts as the failed member's.
+    """
     if state.is_removed:
         listed = {member.id for member in state.members}
         return alarm.goes_with_failed_member(listed, is_proved_wrong=state.is_proved_wrong)
@@ -76,7 +93,7 @@ def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
 
 
 def check_versions(state: PreflightState) -> None:
-    """Some releases corrupt data when they are killed."""
+    """Warn if the members run an etcd release that is known to corrupt data when the process is killed."""
     versions = ClusterHealth(state.statuses).versions
     said = f"etcd {', '.join(versions)}"
     if any(known_to_corrupt(version) for version in versions):
@@ -87,21 +104,19 @@ def check_versions(state: PreflightState) -> None:
 
 
 async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str) -> bool:
-    """With authentication on, members can be removed, added and hashed by root only.
+    """Return whether etcdctl in the etcd pods may administer etcd; if not, plan a client Pod or refuse.
 
-    `user list` tells, on 3.4 to 3.6: it is refused like they are, and changes nothing. (`auth status` is newer, and
-    nobody but root may ask it.)
+    With authentication on, only root can remove, add and hash members. `user list` is the test on 3.4 to 3.6: it needs
+    the same permission, and changes nothing. (`auth status` is newer, and only root may call it.)
     """
     answer = await survivors.ask(state, pod, USER_LIST)
     if answer.exit_code == 0:
-        evidence = (
-            "etcdctl may administer etcd: authentication is off, or it has root's certificate or password"
-        )
+        evidence = "etcdctl may administer etcd: authentication is off, or etcdctl has root's certificate or password"
         state.findings.ok("authentication", evidence)
         return True
     said = words_of(answer.stderr)
     if not REFUSED_BY_ETCD.search(said):
-        evidence = f"etcd does not say whether etcdctl may administer it: {said}"
+        evidence = f"could not determine whether etcdctl may administer etcd: {said}"
         state.findings.refuse("authentication", evidence, NO_ANSWER)
     elif way_out := plan_client_pod(state):
         evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
@@ -110,7 +125,7 @@ async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str)
 
 
 async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
-    """A corrupt survivor would become the truth."""
+    """Refuse unless all survivors have the same `hashkv`, because the new member could copy corrupt data."""
     way_out = "the new member could copy a corrupt survivor: restore from a snapshot"
     pods = [survivor.pod for survivor in state.survivors]
     known = (state.evidence.majority.hashes if state.evidence else None) or {}
@@ -119,19 +134,19 @@ async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
         wrong = difference_of({pod: hashes[pod] for pod in pods})
     except (NotYet, CommandFailed) as error:
         wrong, way_out = str(error), "wait until the survivors are less busy, then start again"
-    state.findings.judge("hashkv", not wrong, wrong or "equal on the survivors", way_out)
+    state.findings.judge("hashkv", not wrong, wrong or "all survivors have the same data hash", way_out)
 
 
 def check_snapshot(state: PreflightState) -> None:
-    """Whether the worker has a place for it; the utility Pod's own room is asked when there is one."""
+    """Check that the worker has a directory with room for the snapshot. The utility Pod's space is checked later."""
     settings, findings = state.tools.settings, state.findings
     if settings.snapshot_dir is None:
-        evidence = "none will be taken: this worker has no REPLACE_ETCD_SNAPSHOT_DIR"
-        way_out = "set it, with room for the database, or take a snapshot by hand"
+        evidence = "no snapshot will be taken: this worker has no REPLACE_ETCD_SNAPSHOT_DIR"
+        way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
         report = findings.refuse if state.request.require_snapshot else findings.warn
         report("snapshot", evidence, way_out)
         return
     size = ClusterHealth(state.statuses).database_size
     problem, _, way_out = worker_side(settings, size).rpartition(": ")
-    evidence = problem or f"{size / 2**20:.1f} MiB fit into {settings.snapshot_dir}"
+    evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {settings.snapshot_dir}"
     findings.judge("snapshot", not problem, evidence, f"{way_out}, then start again")

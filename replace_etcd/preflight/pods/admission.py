@@ -1,6 +1,6 @@
-"""Preflight: whether the API server admits the Pods that the replacement creates, and with which resources.
+"""Preflight: checks that the API server admits the Pods that the replacement creates, and chooses their resources.
 
-Quotas, LimitRanges, Pod Security and webhooks all answer a dry run, so none of them has to be read or imitated.
+Quotas, LimitRanges, Pod Security and webhooks all apply to a dry run, so the check need not read or imitate them.
 """
 
 from replace_etcd.cluster import POD, Object
@@ -14,11 +14,11 @@ from replace_etcd.preflight.state import PreflightState, is_transient
 
 NAME = "admission of the utility Pod"
 MOST_DRY_RUNS = 6
-WAY_OUT = "raise the quota, or let the policy admit this Pod, then start again"
+WAY_OUT = "raise the quota, or change the policy so that it admits this Pod, then start again"
 
 
 async def admit_pods(state: PreflightState, target: ReplacementTarget) -> ReplacementTarget:
-    """Return the pins with the most modest resources with which every Pod of the run is admitted."""
+    """Return the target with the smallest resources for which the API server admits every Pod that the run creates."""
     template = state.stateful_set["spec"]["template"]["spec"]
     tried: list[Object] = []
     refusals: list[str] = []
@@ -37,14 +37,14 @@ async def admit_pods(state: PreflightState, target: ReplacementTarget) -> Replac
             names = ", ".join(manifest["metadata"]["name"] for manifest in manifests)
             state.findings.ok(NAME, f"admitted in a dry run: {names}")
         return chosen
-    # Without a wipe the remaining Pods may exist already, and count against their own quota.
+    # After the wipe, these Pods may already exist and use up the quota that the dry run needs, so only warn.
     report = state.findings.warn if state.joins_only else state.findings.refuse
     report(NAME, f"refused in a dry run: {refusals[0]}", WAY_OUT)
     return target.model_copy(update={"resources": tried[0]})
 
 
 def _manifests(state: PreflightState, target: ReplacementTarget) -> list[Object]:
-    """Return the Pods that the steps create. The preflight's own trial Pod is optional, so it refuses nothing."""
+    """Return the manifests of the Pods that the steps create. The preflight's optional trial Pod is not included."""
     settings = state.tools.settings
     manifests = [] if state.joins_only else [utility_pod(target, settings, "dry-run", 0)]
     if target.client_secret:
@@ -60,7 +60,7 @@ async def _first_refusal(state: PreflightState, manifests: list[Object]) -> str:
     for manifest in manifests:
         try:
             await state.tools.cluster.create(POD, manifest, state.namespace, dry_run=True)
-        except Conflict:  # admitted, and left over: the steps delete or use the Pod of that name
+        except Conflict:  # admitted, but the Pod already exists; the steps delete or reuse it
             continue
         except ReplacementError as error:
             if is_transient(state, error):

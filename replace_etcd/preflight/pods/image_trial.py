@@ -1,6 +1,7 @@
-"""Preflight: whether the containers of the pod template start on the new pod's node.
+"""Preflight: checks that the containers of the pod template can start on the new pod's node.
 
-Usually the failed pod shows that, and nothing is created. Otherwise a start runs a trial Pod, and a plan warns.
+Usually the failed pod has already run the same images there, and nothing is created. Otherwise `start` runs a trial
+Pod, and `plan` only warns.
 """
 
 from replace_etcd.cluster import EVENT, POD, Object
@@ -26,7 +27,11 @@ TRIAL_SECONDS = 35.0
 async def check_images(
     state: PreflightState, planned: Object, admitted: Object, node: Object, unread: list[str]
 ) -> None:
-    """Check the pod as `planned` and as `admitted`; a trial also needs the `unread` Secrets and ConfigMaps."""
+    """Check that the new pod's containers can start on `node`, with a trial Pod if the failed pod does not prove it.
+
+    `planned` is the pod from the template, and `admitted` is that pod after admission. `unread` names the Secrets and
+    ConfigMaps that the worker may not read; only a trial Pod can show that they exist.
+    """
     where, findings = node["metadata"]["name"], state.findings
     unproved = unproved_images(admitted, state.pods[state.replica], where)
     doubts = [unproved[each["name"]] for each in all_containers(planned["spec"]) if each["name"] in unproved]
@@ -37,21 +42,24 @@ async def check_images(
             NAME, f"{state.replica} has run the template's images on {where}, and no registry is needed"
         )
     elif not node_is_ready(node):
-        findings.warn(NAME, f"{doubt}; nothing can be tried on {where} while it is not Ready")
+        findings.warn(NAME, f"{doubt}; no trial Pod can run on {where} while the node is not Ready")
     elif state.request.dry_run or findings.refused:
-        findings.warn(NAME, f"{doubt}; a start tries the template's containers before it changes anything")
-    elif problem := await _try(state, planned, where):
+        findings.warn(
+            NAME,
+            f"{doubt}; the replacement tests the template's containers in a trial Pod before it changes anything",
+        )
+    elif problem := await _run_trial_pod(state, planned, where):
         way_out = (
-            f"make the image available on {where}, or restore what its container needs; if the pod template has to"
-            " change, set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
+            f"make the image available on {where}, or fix the reported error of the container; if the pod template has"
+            " to change, set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
         )
         findings.refuse(NAME, f"the template does not start on {where}: {problem}", way_out)
     else:
         findings.ok(NAME, f"a trial Pod has started the template's containers on {where}")
 
 
-async def _try(state: PreflightState, pod: Object, node: str) -> str:
-    """Run the trial Pod and delete it; return why it has failed. A trial that a killed worker left is deleted first."""
+async def _run_trial_pod(state: PreflightState, pod: Object, node: str) -> str:
+    """Run and delete the trial Pod; return why it failed, or "". Any leftover trial Pod is deleted first."""
     cluster, namespace = state.tools.cluster, state.namespace
     name = f"{state.tools.settings.utility_name_prefix}-template-trial"
     manifest = image_trial(pod, name=name, etcd=state.container, node=node, claim=state.claim)
@@ -73,7 +81,7 @@ async def _try(state: PreflightState, pod: Object, node: str) -> str:
 
 
 async def _last_event(state: PreflightState, trial: Object) -> str:
-    """Quote the kubelet: a volume that cannot be mounted, or a pull that goes on, shows only in Events."""
+    """Quote the trial Pod's last Event, because a failed mount or an unfinished image pull shows only in Events."""
     try:
         fields = f"involvedObject.uid={trial['metadata']['uid']}"
         events = await state.tools.cluster.find(EVENT, state.namespace, fields=fields)

@@ -1,4 +1,4 @@
-"""Preflight: the old pod will end, and the new pod will be created, admitted, scheduled and started."""
+"""Preflight: checks that the old pod will terminate, and that the new pod will be created, scheduled and started."""
 
 from contextlib import suppress
 from functools import partial
@@ -24,19 +24,19 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.pods.image_trial import check_images
-from replace_etcd.preflight.pods.placement import other_places
+from replace_etcd.preflight.pods.placement import other_fitting_nodes
 from replace_etcd.preflight.proof import disproved, not_checked
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 
 DEFAULT_SCHEDULER = "default-scheduler"
 READY_SECONDS = 15.0
-"""For a survivor whose readiness probe has failed during the election that the failure caused."""
+"""How long to wait for a survivor whose readiness probe failed during the election that the member's failure caused."""
 OVERDUE_SECONDS = 60.0
 
 
 async def check_new_pod(state: PreflightState) -> None:
-    """Check the way from the old pod to a running new one."""
+    """Check each stage from the termination of the old pod to the start of the new pod."""
     try:
         if not state.joins_only:
             _check_old_pod(state)
@@ -48,8 +48,8 @@ async def check_new_pod(state: PreflightState) -> None:
             await _check_scheduling(state, pod)
         unread = await _check_references(state, planned)
         if state.claim and not state.is_removed:
-            # The scheduler will choose among the places; one of them stands for all.
-            node = (await other_places(state))[0] if state.volume_to_leave else state.node
+            # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
+            node = (await other_fitting_nodes(state))[0] if state.volume_to_leave else state.node
             await check_images(state, planned, pod, node, unread)
     except ReplacementError as error:
         not_checked(state, "new pod", error)
@@ -60,11 +60,11 @@ def _survivors(state: PreflightState) -> list[Object]:
 
 
 def _check_old_pod(state: PreflightState) -> None:
-    """Check that the old pod ends; the eviction's own grace period bounds its preStop hook."""
+    """Check that the old pod will terminate. The eviction's grace period already limits its preStop hook."""
     name, pod, found = "end of the old pod", state.pods[state.replica], state.stateful_set
     of_template = (found["spec"]["template"].get("metadata") or {}).get("finalizers") or []
     is_overdue = overdue_seconds(pod, state.tools.cluster.now()) > OVERDUE_SECONDS
-    # No controller is expected to remove a finalizer that the template sets, or that it has left for so long.
+    # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
     lasting = lasting_finalizers(pod, [] if of_template or is_overdue else _survivors(state))
     if finalizers := list(dict.fromkeys([*lasting, *of_template])):
         change = {"metadata": {"$deleteFromPrimitiveList/finalizers": finalizers}}
@@ -73,33 +73,38 @@ def _check_old_pod(state: PreflightState) -> None:
             operation = {"op": "remove", "path": "/spec/template/metadata/finalizers"}
             commands.insert(0, kubectl_commands.edit_template(found, [operation]))
         way_out = WayOut(
-            sentence="make sure that its owner has nothing left to do, then remove the finalizer",
+            sentence="make sure that the finalizer's controller has finished its work, then remove the finalizer",
             commands=commands,
             afterwards=kubectl_commands.afterwards(found) if of_template else "",
         )
         whose = "the pod template" if of_template else state.replica
-        evidence = f"{whose} has the finalizer {', '.join(finalizers)}, which keeps a deleted pod from ending"
+        evidence = (
+            f"{whose} has the finalizer {', '.join(finalizers)}, which keeps a deleted pod from terminating"
+        )
         disproved(state, name, evidence, way_out)
     elif is_overdue and state.node_ready:
-        evidence = f"{state.replica} should have ended at {pod['metadata']['deletionTimestamp']}, and has not"
+        evidence = f"{state.replica} should have terminated at {pod['metadata']['deletionTimestamp']}, but still exists"
         node = state.node["metadata"]["name"]
-        why = f"find in the kubelet's log on {node} why it cannot stop the pod; its etcd may still be running"
+        why = (
+            f"check the kubelet's log on {node} to see why the pod cannot be stopped; its etcd process may still be"
+            " running"
+        )
         disproved(state, name, evidence, why)
     elif shared := lasting_finalizers(pod, []):
         evidence = f"every etcd pod has the finalizer {', '.join(shared)}"
         state.findings.warn(
-            name, evidence, "if no controller removes it, the run rolls back before the removal"
+            name, evidence, "if no controller removes the finalizer, the run rolls back before the removal"
         )
     else:
-        state.findings.ok(name, f"{state.replica} can end as soon as it is evicted")
+        state.findings.ok(name, f"{state.replica} can terminate as soon as it is evicted")
 
 
 async def _check_creation(state: PreflightState) -> None:
-    """With `OrderedReady` the controller creates a pod only while all pods of lower ordinals are Ready."""
+    """Check that the StatefulSet will create the new pod. With `OrderedReady`, all lower ordinals must be Ready."""
     name, found = "creation of the new pod", state.stateful_set
     if since := found["metadata"].get("deletionTimestamp"):
         evidence = (
-            f"StatefulSet {state.stateful_set_name} is being deleted since {since}, and creates no pods"
+            f"StatefulSet {state.stateful_set_name} has been terminating since {since}, and creates no pods"
         )
         disproved(state, name, evidence, "create the StatefulSet again once it is gone, then start again")
         return
@@ -111,19 +116,23 @@ async def _check_creation(state: PreflightState) -> None:
         ready = await gather(*map(partial(_becomes_ready, state), unready))
         unready = [each for each, has_become in zip(unready, ready, strict=True) if not has_become]
     if not unready:
-        state.findings.ok(name, f"the StatefulSet creates {state.replica} as soon as the old pod has ended")
+        state.findings.ok(
+            name, f"the StatefulSet creates {state.replica} as soon as the old pod has terminated"
+        )
         return
     listed = ", ".join(unready)
     evidence = (
-        f"{listed} is not Ready, and with OrderedReady the StatefulSet creates {state.replica} only after it"
+        f"{listed} is not Ready, and with OrderedReady the StatefulSet creates {state.replica} only when all pods with"
+        " lower ordinals are Ready"
     )
     if has_alarm:
         state.findings.warn(
-            name, f"{evidence}; the failed member's alarm explains that, and is disarmed in time"
+            name,
+            f"{evidence}; the cause is the failed member's alarm, which is disarmed before the new pod is needed",
         )
     else:
         way_out = (
-            f"repair what the readiness probe of {listed} reports in its Events, without restarting the pod"
+            f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
         )
         disproved(state, name, evidence, way_out)
 
@@ -145,7 +154,7 @@ async def _check_admission(state: PreflightState, pod: Object) -> None:
     answer = await try_admission(state.tools.cluster, pod, [state.pods[state.replica]])
     if answer.refused:
         way_out = (
-            "create what is missing, or change the policy or the quota; if the pod template has to change, set"
+            "create the missing object, or change the policy or the quota; if the pod template has to change, set"
             " updateStrategy to OnDelete in the same patch, so that no survivor restarts"
         )
         disproved(state, name, f"{state.replica} would not be created again: {answer.refused}", way_out)
@@ -156,7 +165,10 @@ async def _check_admission(state: PreflightState, pod: Object) -> None:
 
 
 def _check_scheduler(state: PreflightState, pod: Object) -> None:
-    """Check that a scheduler will look at the pod; only a pod of the same kind that has a node shows that."""
+    """Check that a scheduler will handle the new pod.
+
+    A custom scheduler or a scheduling gate is accepted only if an etcd pod has already been scheduled with it.
+    """
     name, spec, found = "scheduler of the new pod", pod["spec"], state.stateful_set
     placed = [each for each in state.pods.values() if each["spec"].get("nodeName")]
     scheduler = spec.get("schedulerName") or DEFAULT_SCHEDULER
@@ -166,13 +178,13 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
             f"nodeName {spec['nodeName']}, with which it would start in spite of the cordon"
         )
     if scheduler not in (DEFAULT_SCHEDULER, *(each["spec"].get("schedulerName") for each in placed)):
-        problems["schedulerName"] = f"the scheduler {scheduler}, which has placed none of the etcd pods"
+        problems["schedulerName"] = f"the scheduler {scheduler}, which has scheduled none of the etcd pods"
     if spec.get("schedulingGates") and all(has_other_revision(each, found) for each in placed):
         gates = ", ".join(gate["name"] for gate in spec["schedulingGates"])
         problems["schedulingGates"] = f"the scheduling gate {gates}, which no etcd pod has passed"
     if problems:
         way_out = WayOut(
-            sentence="remove that from the template",
+            sentence="remove these fields from the pod template",
             commands=[kubectl_commands.edit_pod_spec(found, **dict.fromkeys(problems))],
             afterwards=kubectl_commands.afterwards(found),
         )
@@ -182,7 +194,7 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
 async def _check_scheduling(state: PreflightState, pod: Object) -> None:
     name, cluster, node = "scheduling of the new pod", state.tools.cluster, state.node["metadata"]["name"]
     nodes, known = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
-    with suppress(Forbidden):  # the check of the node's neighbours warns about that right
+    with suppress(Forbidden):  # `check_neighbours` warns about this missing permission
         known = [*known, *await pods_on(state.tools, node)]
     leaving = {state.pods[state.replica]["metadata"]["uid"], state.stray_utility_uid}
     leaving |= {row.uid for row in state.drained if row.evict}
@@ -192,7 +204,7 @@ async def _check_scheduling(state: PreflightState, pod: Object) -> None:
     if found:
         disproved(state, name, "; ".join(each.reason for each in found), _way_onto(node, found))
     else:
-        state.findings.ok(name, f"{node} can take the pod from the current template")
+        state.findings.ok(name, f"{node} can run a pod from the current template")
 
 
 def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
@@ -204,20 +216,23 @@ def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
         if words
     ]
     if all(each.taint or each.labels for each in found):
-        return WayOut(sentence=f"if {node} may run etcd again, let it take the pod", commands=commands)
+        return WayOut(
+            sentence=f"if {node} may run etcd again, change its taints or labels so that the pod fits there",
+            commands=commands,
+        )
     sentence = (
-        f"remove the obstacle on {node}; if the pod template has to change, set updateStrategy to OnDelete in the"
-        " same patch, so that no survivor restarts"
+        f"fix the reported scheduling problem on {node}; if the pod template has to change, set updateStrategy to"
+        " OnDelete in the same patch, so that no survivor restarts"
     )
     return WayOut(sentence=sentence, commands=commands)
 
 
 async def _check_references(state: PreflightState, pod: Object) -> list[str]:
-    """Check the Secrets and ConfigMaps of the pod; return those that nothing shows to exist before the removal."""
+    """Check that the pod's Secrets and ConfigMaps exist; return those that cannot be verified before the removal."""
     name, cluster, needed = "Secrets and ConfigMaps of the new pod", state.tools.cluster, required_keys(pod)
     needed.pop((CONFIG_MAP.kind, copy_name(state.tools.settings)), None)  # a step creates it again
     wants_secrets = any(kind == SECRET.kind for kind, _ in needed)
-    # Asked first, so that a worker without this right leaves no refused request for a Secret in the audit log.
+    # Check the permission first, so that no forbidden request for a Secret appears in the API server's audit log.
     may_read_secrets = wants_secrets and await cluster.permitted("get", "", SECRET.plural, state.namespace)
     of_utility_pod = {*secrets_of(state.certificate_volumes), state.certificates_secret}
     missing, unread = [], []
@@ -240,8 +255,11 @@ async def _check_references(state: PreflightState, pod: Object) -> list[str]:
         elif lacking := sorted(keys - {*(found.get("data") or {}), *(found.get("binaryData") or {})}):
             missing.append(f"{kind} {each} has no key {', '.join(lacking)}")
     if missing:
-        way_out = "restore what is missing; until then no etcd pod can start, so restart none"
+        way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
         disproved(state, name, "; ".join(missing), way_out)
     elif needed and not unread:
-        state.findings.ok(name, "each exists, or is mounted by the utility Pod before the removal")
+        state.findings.ok(
+            name,
+            "every required Secret and ConfigMap exists, or is mounted by the utility Pod before the removal",
+        )
     return unread

@@ -1,7 +1,7 @@
-"""Preflight: the state of the failed pod's node, and whether the pod could start on another one.
+"""Preflight: checks the state of the failed pod's node, and whether the pod could start on another node.
 
-A node that is not Ready may still run the etcd member, and does not refuse the replacement: the run asks later whether
-the machine is off. If the volume can move, the evicted pod could start on another node, on data that is about to be
+A node that is not Ready may still be running the etcd member. That is not a refusal: the run asks later whether the
+machine is off. If the volume can move, the evicted pod could start on another node with data that is about to be
 deleted, unless the utility Pod keeps the volume on its node.
 """
 
@@ -35,8 +35,8 @@ async def check_readiness(state: PreflightState) -> None:
     if is_deleted(node):
         state.node_ready = False
         way_out = (
-            "the run holds until somebody confirms with confirm_node_down that the machine is off, because its etcd"
-            " could still be running"
+            "the run holds until somebody confirms with confirm_node_down that the machine is off, because the etcd"
+            " member could still be running on it"
         )
         state.findings.warn("node", f"{name} was deleted from Kubernetes", way_out)
         return
@@ -46,21 +46,23 @@ async def check_readiness(state: PreflightState) -> None:
     lease = await state.tools.cluster.get(LEASE, name, NODE_LEASES)
     taints = ", ".join(f"{t['key']}:{t['effect']}" for t in node["spec"].get("taints") or [])
     since = ready.get("lastTransitionTime", "an unknown time")
-    evidence = f"{name} is {'Ready' if state.node_ready else 'not Ready'} since {since}, {renewed(lease)}"
+    evidence = (
+        f"{name} is {'Ready' if state.node_ready else 'not Ready'} since {since}, {describe_lease(lease)}"
+    )
     evidence += f", taints: {taints}" if taints else ""
     if state.node_ready:
         state.findings.ok("node", evidence)
         return
-    state.node_lease = lease_renewed_at(lease)  # not pinned on a Ready node, where it changes all the time
+    state.node_lease = lease_renewed_at(lease)  # not stored for a Ready node, whose Lease keeps changing
     way_out = (
         "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
-        " confirm_node_down, because its etcd could still be running"
+        " confirm_node_down, because the etcd member could still be running on it"
     )
     state.findings.warn("node", f"{evidence}; {ready.get('message', 'no reason given')}", way_out)
 
 
-def renewed(lease: Object | None) -> str:
-    """Say how long ago the node's kubelet renewed its Lease."""
+def describe_lease(lease: Object | None) -> str:
+    """Format how long ago the node's kubelet renewed its Lease."""
     time = lease_renewed_at(lease)
     if not time:
         return "without a lease"
@@ -79,14 +81,16 @@ async def look_elsewhere(state: PreflightState) -> None:
     elsewhere = [node for node in nodes if node["metadata"]["name"] != own]
     state.volume_can_move = volume is None or any(volume_fits(volume, node) for node in elsewhere)
     repelling = excluded_domains(pod, others, nodes)
-    kept = {node["metadata"]["name"]: obstacles(pod, node, volume, repelling) for node in elsewhere}
-    _report(state, kept, soft=soft_anti_affinity(pod))
+    obstacles_by_node = {
+        node["metadata"]["name"]: obstacles(pod, node, volume, repelling) for node in elsewhere
+    }
+    _report_other_nodes(state, obstacles_by_node, soft=soft_anti_affinity(pod))
     if volume is not None and not state.volume_can_move and not state.node_ready:
-        await check_new_volume(state, await other_places(state))
+        await check_new_volume(state, await other_fitting_nodes(state))
 
 
-async def other_places(state: PreflightState) -> list[Object]:
-    """Return the other nodes that can take the new pod: now, or after the replacements that have cordoned them."""
+async def other_fitting_nodes(state: PreflightState) -> list[Object]:
+    """Return the other nodes on which the new pod fits, including nodes that another replacement has cordoned."""
     cluster, pod = state.tools.cluster, _next_pod(state)
     nodes, pods = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
     others = _others(state, pods)
@@ -106,7 +110,7 @@ async def other_places(state: PreflightState) -> list[Object]:
 
 
 def _next_pod(state: PreflightState) -> Object:
-    """Return the failed pod, which has what admission adds, unless the template has changed since."""
+    """Return a model of the new pod: the failed pod, with its defaults from admission, unless the template is newer."""
     pod = state.pods[state.replica]
     return new_pod(state.stateful_set, state.replica) if has_other_revision(pod, state.stateful_set) else pod
 
@@ -115,36 +119,40 @@ def _others(state: PreflightState, pods: list[Object]) -> list[Object]:
     return [other for other in pods if other["metadata"]["name"] != state.replica]
 
 
-def _report(state: PreflightState, kept: dict[str, list[str]], *, soft: bool) -> None:
+def _report_other_nodes(
+    state: PreflightState, obstacles_by_node: dict[str, list[str]], *, soft: bool
+) -> None:
     own = state.node["metadata"]["name"]
-    free = [name for name, reasons in kept.items() if not reasons]
-    hint = "; its anti-affinity is only a preference" if soft else ""
+    free = [name for name, reasons in obstacles_by_node.items() if not reasons]
+    hint = "; the pod's anti-affinity is only a preference" if soft else ""
     if free:
-        evidence = f"after its eviction it could start on {', '.join(free)}{hint}"
+        evidence = f"after the eviction, the pod could start on {', '.join(free)}{hint}"
         if state.node_ready and not state.is_removed:
-            # It would start within a second, with `existing` and while its old member is listed: the run would roll
-            # back.
+            # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is
+            # still listed, and the run would roll back.
             way_out = WayOut(
-                sentence="keep it off during the replacement",
+                sentence="cordon those nodes for the duration of the replacement",
                 commands=[kubectl("", "cordon", *free)],
                 afterwards="then start again",
             )
             state.findings.refuse("start elsewhere", evidence, way_out)
         else:
-            state.findings.warn("start elsewhere", evidence, "if it starts there, nothing is wiped")
+            state.findings.warn(
+                "start elsewhere", evidence, "if the pod starts on another node, nothing is wiped"
+            )
         return
-    reasons = _grouped(kept) or "there is no other node"
-    state.findings.ok("start elsewhere", f"it can only start on {own} ({reasons}){hint}")
+    reasons = _grouped(obstacles_by_node) or "there is no other node"
+    state.findings.ok("start elsewhere", f"the pod can only start on {own} ({reasons}){hint}")
 
 
-def _grouped(kept: dict[str, list[str]]) -> str:
-    """Write each reason once, with some of its nodes: the plan goes into the history, and there may be hundreds."""
+def _grouped(obstacles_by_node: dict[str, list[str]]) -> str:
+    """Format each reason once, with a few of its nodes: the plan is stored in the history, and nodes can be many."""
     nodes: dict[str, list[str]] = {}
-    for name, why in kept.items():
+    for name, why in obstacles_by_node.items():
         nodes.setdefault(", ".join(why), []).append(name)
-    return "; ".join(f"{_first(names)}: {why}" for why, names in nodes.items())
+    return "; ".join(f"{_abbreviated(names)}: {why}" for why, names in nodes.items())
 
 
-def _first(names: list[str]) -> str:
+def _abbreviated(names: list[str]) -> str:
     more = f" and {len(names) - NODES_SHOWN} more" if len(names) > NODES_SHOWN else ""
     return ", ".join(names[:NODES_SHOWN]) + more

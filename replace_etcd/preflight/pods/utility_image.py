@@ -1,8 +1,7 @@
-"""Preflight: the image of the utility Pod, the user that it runs as, and what else it takes from etcd's template.
+"""Preflight: chooses the utility Pod's image and user, and the fields that it copies from etcd's pod template.
 
-Only kubeception needs its vendor's image, also where its StatefulSet has another name, which the settings then say. For
-every other product there is a public one. Both run as the user of the etcd pods, because their files belong to that
-user.
+Only kubeception needs its vendor's image, even if the settings give its StatefulSet another name. Every other product
+uses a public image. Both images run as the user of the etcd pods, because that user owns etcd's files.
 """
 
 from typing import Any
@@ -18,13 +17,13 @@ NAME = "image of the utility Pod"
 
 
 def utility_image_fields(state: PreflightState) -> dict[str, Any]:
-    """Return what the pins say of our Pods, apart from their resources, which a dry run chooses."""
+    """Return the target's fields that describe the utility Pod, except for its resources, which a dry run chooses."""
     container, settings = state.etcd_container, state.tools.settings
     template = state.stateful_set["spec"]["template"]["spec"]
     product = recognise(state.stateful_set, container)[0].name
     of_settings = state.stateful_set["metadata"]["name"] == settings.stateful_set
     is_of_vendor = product == KUBECEPTION or (of_settings and not product)
-    # Where the template names no user, the vendor's two images have the same one, and other images of etcd have root.
+    # If the template sets no user, the vendor's etcd and utility images share one, and other etcd images run as root.
     contexts = security_contexts(template.get("securityContext") or {}, container, as_root=not is_of_vendor)
     image = settings.utility_image if "utility_image" in settings.model_fields_set else PUBLIC_UTILITY_IMAGE
     return {
@@ -45,7 +44,7 @@ def _user_of_image(state: PreflightState) -> int:
 
 
 def look_for_image(state: PreflightState, target: ReplacementTarget) -> None:
-    """Without a trial, look whether the node lists the public image."""
+    """Warn unless the node's status lists the public utility image. Used when no trial Pod has tested the image."""
     image = target.utility_image
     if image != PUBLIC_UTILITY_IMAGE:
         return
@@ -53,5 +52,9 @@ def look_for_image(state: PreflightState, target: ReplacementTarget) -> None:
     if any(image in (each.get("names") or []) for each in images):
         state.findings.ok(NAME, f"{image} is on {node}")
     else:
-        then = "a start tries it" if state.request.dry_run else "it is pulled when the Pod starts"
+        then = (
+            "the replacement tests the image before it changes anything"
+            if state.request.dry_run
+            else "the image is pulled when the utility Pod starts"
+        )
         state.findings.warn(NAME, f"{node} does not list {image}; {then}", where_to_copy(image))

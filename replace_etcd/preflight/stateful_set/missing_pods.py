@@ -1,4 +1,4 @@
-"""Preflight: whether the StatefulSet has all its pods. The member of a missing one is not to be removed."""
+"""Preflight: checks that every replica has a pod. A member must not be removed while its pod is missing."""
 
 from replace_etcd.cluster import POD
 from replace_etcd.errors import NotYet
@@ -7,11 +7,11 @@ from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 
 CREATED_SECONDS = 10.0
-"""For a pod that was just deleted, or whose obstacle was just removed."""
+"""How long to wait for a missing pod. It may just have been deleted, or its creation may just have been unblocked."""
 
 
 async def wait_for_missing_pods(state: PreflightState) -> None:
-    """Give the StatefulSet some seconds to create them."""
+    """Wait a few seconds for the StatefulSet controller to create any missing pods."""
 
     async def wait_for(name: str) -> None:
         try:
@@ -27,7 +27,7 @@ async def wait_for_missing_pods(state: PreflightState) -> None:
 
 
 async def refuse_missing_pods(state: PreflightState) -> bool:
-    """Name each of them with its reason; whether there is any."""
+    """Refuse if pods are missing, with the reason for each; return whether any pod is missing."""
     missing = missing_pods(state.stateful_set, state.pods)
     if not missing:
         return False

@@ -1,4 +1,4 @@
-"""Preflight: whether the new member can be found by the others, and is left alone until it is in sync."""
+"""Preflight: checks that the survivors can resolve the new member's name, and that no probe restarts it too early."""
 
 from replace_etcd.cluster import SERVICE, Object
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
@@ -19,55 +19,58 @@ SLOWEST_BYTES_PER_SECOND = 20 * 2**20
 
 
 async def check_new_member(state: PreflightState) -> None:
-    """Check the Service that gives it a name, and the probes that restart it; not where it is a voter already."""
+    """Check the Service that gives the new member its DNS name, and its probes; skipped once the member is a voter."""
     if state.resume is not None and state.resume.step is Phase.RESTORING:
         return
     await run_check(state, _service, _probes)
 
 
 async def _service(state: PreflightState) -> None:
-    """Refuse a Service that hides pods that are not Ready, as the new member is until the others have found it."""
+    """Check that the Service publishes pods that are not Ready, or that the worker may change it to do so.
+
+    The new member does not become Ready until the survivors can resolve its name.
+    """
     name, service = "names of new pods", service_of(state.replica, state.failed_member.peer_urls)
     containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
     if service is None or not any(map(_may_stay_unready, containers)):
-        state.findings.ok(name, "a new pod is Ready, and has its name, as soon as it runs")
+        state.findings.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")
         return
-    why = "the new member is not Ready before the others have found it by name"
+    why = "the new member cannot become Ready until the survivors can resolve its name"
     way_out = _name_all_pods(state.namespace, service)
-    names_all = await _names_all(state, service)
-    if names_all:
-        state.findings.ok(name, f"Service {service} names pods that are not Ready")
-    elif names_all is False and await _may_change(state, service):
+    publishes_unready = await _publishes_unready_pods(state, service)
+    if publishes_unready:
+        state.findings.ok(name, f"Service {service} also publishes pods that are not Ready")
+    elif publishes_unready is False and await _may_patch_service(state, service):
         state.service_to_widen = service
         evidence = (
-            f"Service {service} names only Ready pods, and {why}: until the end, it names all of them, also to"
-            " clients that use it"
+            f"Service {service} publishes only Ready pods, and {why}: during the replacement the Service will publish"
+            " all pods, also to its other clients"
         )
         state.findings.ok(name, evidence)
-    elif names_all is None:
+    elif publishes_unready is None:
         evidence = f"it is not known whether Service {service} has publishNotReadyAddresses; {why}"
         state.findings.warn(name, evidence, way_out)
     else:
-        evidence = f"Service {service} names only Ready pods (no publishNotReadyAddresses), and {why}"
+        evidence = f"Service {service} publishes only Ready pods (no publishNotReadyAddresses), and {why}"
         state.findings.refuse(name, evidence, way_out)
 
 
 def _name_all_pods(namespace: str, service: str) -> WayOut:
     change = {"spec": {"publishNotReadyAddresses": True}}
     return WayOut(
-        sentence="let the Service name all pods, which restarts none",
+        sentence="set publishNotReadyAddresses on the Service, which restarts no pod",
         commands=[kubectl_commands.patch(namespace, "service", service, change)],
-        afterwards="a worker that may get and patch services does that by itself",
+        afterwards="a worker that may get and patch services makes this change automatically",
     )
 
 
 def _may_stay_unready(container: Object) -> bool:
-    """Whether a pod with this container is not Ready at once, or not before it is in sync."""
+    """Whether a probe of this container can keep a running pod from being Ready, at first or until it is in sync."""
     return "readinessProbe" in container or needs_sync(container.get("startupProbe"))
 
 
-async def _may_change(state: PreflightState, service: str) -> bool:
-    """Whether the worker may read and patch the Service, which other products than the vendor's need."""
+async def _may_patch_service(state: PreflightState, service: str) -> bool:
+    """Whether the worker may get and patch the Service. Products other than GKE on-prem need that change."""
     rights = [
         await state.tools.cluster.permitted(verb, "", SERVICE.plural, state.namespace, name=service)
         for verb in ("get", "patch")
@@ -75,8 +78,8 @@ async def _may_change(state: PreflightState, service: str) -> bool:
     return all(rights)
 
 
-async def _names_all(state: PreflightState, service: str) -> bool | None:
-    """Whether the Service names pods that are not Ready; None if neither it nor the DNS tells."""
+async def _publishes_unready_pods(state: PreflightState, service: str) -> bool | None:
+    """Whether the Service publishes pods that are not Ready; None if neither the Service nor a DNS lookup shows it."""
     cluster = state.tools.cluster
     if await cluster.permitted("get", "", SERVICE.plural, state.namespace, name=service):
         found = await cluster.get(SERVICE, service, state.namespace)
@@ -91,18 +94,18 @@ async def _names_all(state: PreflightState, service: str) -> bool | None:
 
 
 def service_of(pod: str, peer_urls: list[str]) -> str | None:
-    """Return the Service in a peer URL: `https://POD.SERVICE:2380`, or `https://SERVICE:2380` with one for each pod."""
+    """Return the Service name in a peer URL: `https://POD.SERVICE:2380`, or `https://SERVICE:2380` if it is per pod."""
     for url in peer_urls:
         labels = url.split("//")[-1].split(":")[0].split(".")
-        if not labels[-1].isdigit():  # an address has none
+        if not labels[-1].isdigit():  # an IP address contains no Service name
             return labels[1] if labels[0] == pod and len(labels) > 1 else labels[0]
     return None
 
 
 async def _probes(state: PreflightState) -> None:
-    """Name a probe that restarts the new member while it receives the snapshot: it would begin again each time.
+    """Refuse if a probe would restart the new member while it receives its snapshot, which restarts the transfer.
 
-    That is a refusal, but for the runbook's etcd, of which releases have only warned.
+    For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.
     """
     spec, name = state.stateful_set["spec"]["template"]["spec"], "probes of new pods"
     container = spec["containers"][container_index(spec, state.container)]
@@ -110,13 +113,13 @@ async def _probes(state: PreflightState) -> None:
     size = ClusterHealth(state.statuses).database_size
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
     if probe is None or seconds_of(container[probe]) >= needed:
-        state.findings.ok(name, "none restarts a member that still receives its snapshot")
+        state.findings.ok(name, "the probes give the new member enough time to receive its snapshot")
         return
     evidence = (
         f"{described(container, probe)}; the snapshot of {size / 2**20:.0f} MiB may take {needed:.0f} s"
     )
     way_out = WayOut(
-        sentence="take the probe out until the end",
+        sentence="remove the probe until the replacement has finished",
         commands=[kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})],
         afterwards=kubectl_commands.afterwards(state.stateful_set),
     )

@@ -8,13 +8,13 @@ from replace_etcd.preflight.state import PreflightState
 
 Version = tuple[int, int]
 OLDEST_KUBERNETES: Version = (1, 22)
-"""The first that takes an eviction as policy/v1."""
+"""The first Kubernetes version that accepts a policy/v1 Eviction."""
 NEWEST_RELEASE: Version = (1, 31)
 """The last release of GKE on-prem with kubeception."""
 
 
 async def check_versions(state: PreflightState) -> None:
-    """Report only what is refused; a version that cannot be read is no reason."""
+    """Refuse an unsupported Kubernetes version or GKE on-prem release. Supported or unknown versions add no check."""
     kubernetes = await state.tools.cluster.version()
     if (parse_version(kubernetes) or OLDEST_KUBERNETES) < OLDEST_KUBERNETES:
         evidence = f"the admin cluster has {kubernetes}, and evictions by policy/v1 need 1.22 or newer"

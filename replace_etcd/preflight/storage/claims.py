@@ -1,8 +1,8 @@
-"""Preflight: whether the new pod's claims are bound, and the way out where the data claim is lost or being deleted.
+"""Preflight: checks that the new pod's claims are bound, and gives the remedy for a lost or terminating data claim.
 
-A claim that is being deleted lasts as long as its pod. The next pod gets a new claim, and on an empty volume a member
-that is still listed rejoins under its old id, without the votes and the writes that it has acknowledged. So the advice
-removes the member first, and deletes the pod only if that has succeeded. The next start resumes from there.
+A terminating claim exists as long as its pod does. The next pod gets a new claim with an empty volume, on which a
+member that is still listed rejoins under its old ID, without the votes and the writes that it has acknowledged. So the
+remedy removes the member first, and deletes the pod only if that succeeds. The next replacement resumes from there.
 """
 
 from replace_etcd.cluster import CLAIM, VOLUME, Object
@@ -20,7 +20,7 @@ NAME = "volume of the new pod"
 
 
 async def check_claims(state: PreflightState) -> None:
-    """Check the claims; this comes last, because its way out removes the member."""
+    """Check that the new pod can mount its claims. This check runs last, because its remedy removes the member."""
     if not state.claim:
         return
     await _check_other_claims(state)
@@ -41,15 +41,25 @@ async def check_claims(state: PreflightState) -> None:
         is_usable = state.node_ready and not of_volume
         state.findings.refuse(NAME, evidence, way_to_new_claim(state, same_volume=bound if is_usable else ""))
     else:
-        disproved(state, NAME, evidence, way_to_new_claim(state) if bound else "give the claim a volume")
+        disproved(
+            state,
+            NAME,
+            evidence,
+            way_to_new_claim(state) if bound else "provide a PersistentVolume for the claim",
+        )
 
 
 def way_to_new_claim(state: PreflightState, same_volume: str = "") -> WayOut:
-    """Return how the replica gets a new claim; `same_volume` is reserved for that claim, and keeps its data."""
+    """Return the remedy that gives the replica a new claim.
+
+    If `same_volume` is given, that PersistentVolume is reserved for the new claim, and keeps its data.
+    """
     if state.findings.refused and not state.is_removed:
         return WayOut(
-            sentence=f"resolve the other refusals, and plan again for the commands; do not delete {state.replica}:"
-            " its member would rejoin on an empty volume, without the writes that it has acknowledged"
+            sentence=(
+                f"resolve the other refusals, then plan again to get the commands; do not delete {state.replica}: its"
+                " member would rejoin on an empty volume, without the writes that it has acknowledged"
+            )
         )
     steps = [delete_pod(state.namespace, state.replica)]
     if state.claim and not state.claim["metadata"].get("deletionTimestamp"):
@@ -64,7 +74,7 @@ def way_to_new_claim(state: PreflightState, same_volume: str = "") -> WayOut:
         steps.insert(0, command_for_people(state, ["member", "remove", state.failed_member.id]))
         sentence = f"remove the member, and only then {sentence}"
     if not same_volume:
-        sentence = f"make sure that the claim's class has a volume to give; {sentence}"
+        sentence = f"make sure that the claim's StorageClass can provide a volume; {sentence}"
     return WayOut(sentence=sentence, commands=[" && ".join(steps)], afterwards="then start again")
 
 
@@ -78,10 +88,12 @@ async def _check_other_claims(state: PreflightState) -> None:
         if claim is None and name not in created:
             disproved(state, NAME, f"claim {name} does not exist", "create the claim")
         elif claim is not None and (problem := claim_problem(claim)):
-            # Kubernetes binds a claim that waits for its pod, and the controller creates a deleted one again.
-            passes = _is_pending(claim) or (name in created and "deletionTimestamp" in claim["metadata"])
-            way_out = "make sure that the claim gets a volume on the node of the data"
-            if passes:
+            # Kubernetes binds a Pending claim when its pod is scheduled, and the controller recreates a deleted claim.
+            is_temporary = _is_pending(claim) or (
+                name in created and "deletionTimestamp" in claim["metadata"]
+            )
+            way_out = "make sure that the claim gets a volume on the same node as the data volume"
+            if is_temporary:
                 state.findings.warn(NAME, problem, way_out)
             else:
                 disproved(state, NAME, problem, way_out)

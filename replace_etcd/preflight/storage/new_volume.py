@@ -1,8 +1,8 @@
-"""Preflight: whether a replica whose volume is on a dead node can start elsewhere, on a new volume.
+"""Preflight: checks that a replica whose volume is on a dead node can start on another node, with a new volume.
 
-Local disks are used on their own node alone, and are lost with it. The StatefulSet's controller creates a claim that is
-gone again, from its template, and the new claim needs a volume on a node that can take the pod. All of that is checked
-before the member is removed: a removed member whose successor cannot start would help nobody.
+A local disk can be used only on its own node, and is lost with that node. The StatefulSet controller recreates a
+deleted claim from its template, and the new claim needs a volume on a node that can run the pod. All of this is checked
+before the member is removed, because removing it is useless if the new member cannot start.
 """
 
 from collections.abc import Collection
@@ -18,38 +18,41 @@ NODES_SHOWN = 5
 
 
 async def check_new_volume(state: PreflightState, places: list[Object]) -> None:
-    """Check it if the request asks for a new volume; `places` are the nodes that can take the pod."""
+    """Check that the replica can get a new volume on a node in `places`, or suggest `--new-volume` if it is not set."""
     name, node = state.claim["spec"]["volumeName"], state.node["metadata"]["name"]
     how = "was deleted" if is_deleted(state.node) else "is not Ready"
     only_there = f"only {node}, which {how}, can use PersistentVolume {name} of {state.replica}"
-    consent = state.request.new_volume and not state.joins_only  # a member that joins has data there
+    consent = state.request.new_volume and not state.joins_only  # a joining member has data on the volume
     if not consent and state.claim["metadata"]["uid"] != claim_being_left(state):
         way_out = (
             "bring the node back; if it is lost, start again with --new-volume (field new_volume): the replica then"
-            " starts elsewhere on an empty volume, and this one is kept"
+            " starts on another node with an empty volume, and the old volume is kept"
         )
-        if is_deleted(state.node):  # nobody is to wait for it
+        if is_deleted(state.node):  # a deleted node will not come back
             state.findings.refuse(NAME, only_there, way_out)
         else:
             state.findings.warn(NAME, only_there, way_out)
         return
     template = _claim_template(state)
     if template is None:
-        problem = f"claim {state.claim['metadata']['name']} has no template: nobody would create it again"
+        problem = f"claim {state.claim['metadata']['name']} has no template, so the StatefulSet would not recreate it"
     elif others := _other_claims(state):
         problem = f"the pod has other claims, too, which may be on the same node: {', '.join(others)}"
     else:
         problem = await _place_problem(state, template, places)
     if problem:
-        state.findings.refuse(NAME, f"{only_there}, and {problem}", f"solve this, or bring {node} back")
+        state.findings.refuse(NAME, f"{only_there}, and {problem}", f"fix this problem, or bring {node} back")
         return
     state.volume_to_leave = name
     where = ", ".join(place["metadata"]["name"] for place in places[:NODES_SHOWN])
-    state.findings.ok(NAME, f"{only_there}; it is kept, and the replica gets a new one ({where})")
+    state.findings.ok(
+        NAME,
+        f"{only_there}; that volume is kept, and the replica gets a new volume (possible nodes: {where})",
+    )
 
 
 async def is_volume_lost(state: PreflightState, silent: Collection[str]) -> bool:
-    """Whether no Ready node can use the volume of the only silent pod, and the request lets it be left."""
+    """Whether a resumed run has `--new-volume`, and no Ready node can use the volume of the only unresponsive pod."""
     if not state.request.new_volume or state.record is None or len(silent) != 1:
         return False
     (pod,) = silent
@@ -64,13 +67,13 @@ async def is_volume_lost(state: PreflightState, silent: Collection[str]) -> bool
 
 
 def claim_being_left(state: PreflightState) -> str:
-    """Return the uid of the claim that an earlier run was about to delete, to leave its volume; empty if none was."""
+    """Return the UID of the claim that an earlier `--new-volume` run was about to delete; empty if there is none."""
     target = state.record.target if state.record and state.is_removed else None
     return target.claim_uid if target and target.volume_to_leave else ""
 
 
 def _claim_template(state: PreflightState) -> Object | None:
-    """Return the spec from which the StatefulSet's controller creates the claim; None if it does not."""
+    """Return the spec from which the StatefulSet controller recreates the claim; None if the claim has no template."""
     for template in state.stateful_set["spec"].get("volumeClaimTemplates") or []:
         if state.claim["metadata"]["name"] == f"{template['metadata']['name']}-{state.replica}":
             used: Object = {
@@ -92,7 +95,7 @@ def claims_of(pod: Object) -> list[str]:
 
 
 async def _place_problem(state: PreflightState, wanted: Object, places: list[Object]) -> str:
-    """Return what is missing elsewhere: a node, or a volume if nothing creates volumes of this class."""
+    """Return why the replica cannot start elsewhere: no node fits, or no volume is free and none can be provisioned."""
     if not places:
         return "no other node can take the pod"
     class_name = wanted["storageClassName"] or ""

@@ -1,7 +1,7 @@
-"""The proof that the failed member's volume can take a new member: the wipe works, and leaves enough room.
+"""Checks that the failed member's volume can hold a new member: the wipe will work, and will leave enough space.
 
-The preflight makes these checks in the trial Pod, so that they are part of the plan that a person approves. The utility
-Pod's step makes them again before the removal, also for volumes that no second Pod can mount.
+The preflight runs these checks in the trial Pod, so that they are part of the plan that a person approves. The step
+that creates the utility Pod repeats them before the removal, which also covers volumes that no second Pod can mount.
 """
 
 import uuid
@@ -34,22 +34,24 @@ ANOTHER_IMAGE = (
 )
 EXEC_SECONDS = 30.0
 BESIDE_THE_DATABASE = 2 * 64_000_000 + 16 * 2**20
-"""What a joining member needs besides the database that it receives: etcd preallocates the current file of its log and
-the next one, and bbolt grows the database in steps of 16 MiB."""
+"""The bytes that a joining member needs in addition to the database.
+
+etcd preallocates the current and the next file of its write-ahead log, and bbolt grows the database in steps of 16 MiB.
+"""
 INODES = 16
-"""A member that has just joined has 8 files and directories."""
+"""The free inodes that a new member needs. A member that has just joined has 8 files and directories."""
 
 
 @dataclass(frozen=True)
 class VolumeTrial:
-    """The checks, and the inode of `member/`; the inode is empty if the data directory has no `member/`."""
+    """The results of the volume checks, and the inode of `member/`, which is empty if that directory does not exist."""
 
     checks: list[Check]
     member_inode: str = ""
 
 
 async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
-    """Try the wipe and read the volume, in a Pod of ours that mounts the volume."""
+    """Test the wipe without deleting data, and list the volume's contents, in a trial or utility Pod that mounts it."""
     metadata = pod["metadata"]
 
     async def execute(command: list[str]) -> CommandResult:
@@ -73,7 +75,7 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Obje
 
 
 def read_contents(answer: CommandResult, root: str) -> VolumeContents:
-    """Return what the listing has found; `CommandFailed` if it did not work."""
+    """Parse the output of the command that lists the volume; raise `CommandFailed` if the command or parsing failed."""
     if answer.exit_code != 0:
         raise CommandFailed("listing the volume", answer.exit_code, answer.stderr)
     try:
@@ -93,10 +95,10 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
 
 
 def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
-    """If the data directory were the wrong one, the wipe would succeed and have no effect."""
+    """Report a successful trial, but refuse if etcd's data is outside the directory that would be wiped."""
     if contents.elsewhere.count and not target.is_removed:
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
-        way_out = "let --data-dir name the directory that etcd uses, or move that data off the volume"
+        way_out = "set --data-dir to the directory that etcd uses, or move that data off the volume"
         return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
     return Check.of(
         WIPE, Verdict.OK, f"the utility Pod's user can empty the data directory on {target.claim}"
@@ -104,15 +106,20 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
 
 
 def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
-    """Name the files that the wipe deletes although they are not etcd's."""
+    """Warn about files in the data directory that do not belong to etcd, because the wipe deletes them too."""
     if not contents.deleted.count:
         return Check.of(FILES, Verdict.OK, "the data directory has only etcd's files")
-    evidence = f"these are deleted with the old data on {target.claim}: {contents.deleted}"
-    return Check.of(FILES, Verdict.WARN, evidence, "copy those that you need before the member is removed")
+    evidence = f"these files will be deleted with the old data on {target.claim}: {contents.deleted}"
+    return Check.of(
+        FILES, Verdict.WARN, evidence, "copy the files that you need before the member is removed"
+    )
 
 
 def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
-    """Check that the new member fits. Once the old member is removed, an estimate must not keep the new one out."""
+    """Check that the new member's data fits on the volume.
+
+    Once the old member is removed, a shortage is only a warning, because an estimate must not block the new member.
+    """
     keeps = target.keeps_old_data
     room = contents.free + (0 if keeps else contents.freed)
     needed = target.database_bytes + BESIDE_THE_DATABASE
@@ -128,6 +135,6 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if inodes < INODES:
         evidence = f"{target.claim} has {inodes} free inodes {when}; the new member needs {INODES}"
     if contents.staying.count:
-        evidence += f"; these stay on the volume: {contents.staying}"
+        evidence += f"; these files stay on the volume: {contents.staying}"
     way_out = f"expand claim {target.claim}, or move other files off the volume, then start again"
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)
