@@ -1,4 +1,6 @@
-"""Records what real etcd logs when it is in trouble: `python -m tests.unit.diagnosis.capture_etcd_logs DIR...`.
+"""Records the logs of real etcd members in failure scenarios.
+
+Usage: `python -m tests.unit.diagnosis.capture_etcd_logs DIR...`.
 
 Each DIR holds etcd and etcdctl; name the newest first. The script needs root: it enters its own network and mount
 namespaces, so that it can fill and remount volumes, and so that no packet leaves.
@@ -31,11 +33,13 @@ import trustme
 
 LOGS = Path(__file__).parent / "etcd_logs.json.xz"
 ROOT = Path("/mnt")
-KEPT_LINES = 300  # of a member that runs; the log of a member that has ended is kept whole
+KEPT_LINES = 300  # for a running member; the log of a member that has exited is kept whole
 UNPRIVILEGED = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
 UNREACHABLE = r"prober detected|health check for peer|failed to publish|publish error"
 SERVING = r"ready to serve client requests"
-BAIT = "walpb: crc mismatch\npanic: tocommit(9) is out of range [lastIndex(0)] has already been bootstrapped"
+MISLEADING_KEY = (
+    "walpb: crc mismatch\npanic: tocommit(9) is out of range [lastIndex(0)] has already been bootstrapped"
+)
 NETWORKS = itertools.count(1)
 
 
@@ -100,7 +104,7 @@ class Member:
             time.sleep(0.2)
         return self
 
-    def keep(self, scenario, until=UNREACHABLE, seconds=45):
+    def record(self, scenario, until=UNREACHABLE, seconds=45):
         """Record the log when etcd has ended, or has logged `until`."""
         self.wait(until, seconds)
         with suppress(subprocess.TimeoutExpired):
@@ -132,7 +136,7 @@ class Member:
         raise RuntimeError(answer.stderr)
 
     def put(self, key, value):
-        """Write through the gateway, which costs no process. Returns whether etcd accepted the write."""
+        """Write a key through the HTTP gateway, which starts no process; return whether etcd accepted it."""
         body = {
             "key": base64.b64encode(key.encode()).decode(),
             "value": base64.b64encode(value.encode()).decode(),
@@ -206,29 +210,29 @@ class Release:
     def with_peers(self):
         with ExitStack() as stack:
             first, second, third = self.running_cluster(stack)
-            first.etcdctl("put", "--ignore-value", BAIT, check=False)
-            third.keep("healthy", SERVING).stop(signal.SIGTERM).keep("healthy, terminated")
+            first.etcdctl("put", "--ignore-value", MISLEADING_KEY, check=False)
+            third.record("healthy", SERVING).stop(signal.SIGTERM).record("healthy, terminated")
             run("cp", "-a", "--sparse=always", third.data, self.intact)
-            first.keep("healthy, one peer is down")
-            third.start().keep("healthy, restarted", SERVING).stop()
-            unreadable = foreign(third, third.wal.parent)
-            third.start(**unreadable).keep("permission on the log's directory, with peers", None, 15).stop()
+            first.record("healthy, one peer is down")
+            third.start().record("healthy, restarted", SERVING).stop()
+            unreadable = deny_access(third, third.wal.parent)
+            third.start(**unreadable).record("permission on the log's directory, with peers", None, 15).stop()
             shutil.rmtree(third.data)
-            third.start().keep("wiped, state new", None, 15).stop()
+            third.start().record("wiped, state new", None, 15).stop()
             shutil.rmtree(third.data)
-            third.start(initial_cluster_state="existing").keep("wiped, state existing", None, 15).stop()
-            third.restore(self.intact).start().keep("restored from an old copy", None, 15).stop()
+            third.start(initial_cluster_state="existing").record("wiped, state existing", None, 15).stop()
+            third.restore(self.intact).start().record("restored from an old copy", None, 15).stop()
             shutil.rmtree(third.data)
             own = f"etcd-2=http://{third.host}:2380"
-            third.start(initial_cluster=own).keep("other cluster", "(?i)cluster ID mismatch", 15)
-            second.keep("healthy, a peer is of another cluster", "(?i)cluster ID mismatch", 15)
+            third.start(initial_cluster=own).record("other cluster", "(?i)cluster ID mismatch", 15)
+            second.record("healthy, a peer is of another cluster", "(?i)cluster ID mismatch", 15)
             third.stop()
             listed = first.etcdctl("member", "list").splitlines()
             first.etcdctl("member", "remove", next(line for line in listed if "etcd-2" in line).split(",")[0])
-            third.restore(self.intact).start().keep("removed", None, 20).stop()
-            first.keep("healthy, removed a peer", SERVING)
+            third.restore(self.intact).start().record("removed", None, 20).stop()
+            first.record("healthy, removed a peer", SERVING)
             shutil.rmtree(third.data)
-            third.start(initial_cluster_state="existing").keep("removed and wiped").stop()
+            third.start(initial_cluster_state="existing").record("removed and wiped").stop()
 
     def with_different_data(self):
         with ExitStack() as stack:
@@ -238,13 +242,13 @@ class Release:
             check = "--experimental-initial-corrupt-check"
             if self.version >= "3.6":
                 check = "--feature-gates=InitialCorruptCheck=true"
-            third.start(check).keep("data differs", SERVING).stop()
+            third.start(check).record("data differs", SERVING).stop()
             third.start().wait(SERVING)
-            first.stop(signal.SIGTERM).start(check).keep("data of a peer differs", SERVING).stop()
+            first.stop(signal.SIGTERM).start(check).record("data of a peer differs", SERVING).stop()
             first.start().wait(SERVING)
             listed = first.etcdctl("member", "list").splitlines()
             first.etcdctl("member", "remove", next(line for line in listed if "etcd-2" in line).split(",")[0])
-            third.keep("removed while running", None, 20)
+            third.record("removed while running", None, 20)
 
     def with_certificates(self):
         authority = trustme.CA()
@@ -254,18 +258,20 @@ class Release:
             for member in (first, second, third):
                 member.tls(authority, authority).start()
             third.wait(SERVING).stop(signal.SIGTERM)
-            third.tls(authority, authority, not_after=past).start().keep("certificate expired").stop()
-            first.keep("healthy, a peer's certificate expired", SERVING)
-            third.tls(authority, trustme.CA()).start().keep("certificate of another authority").stop()
+            third.tls(authority, authority, not_after=past).start().record("certificate expired").stop()
+            first.record("healthy, a peer's certificate expired", SERVING)
+            third.tls(authority, trustme.CA()).start().record("certificate of another authority").stop()
             shutil.rmtree(third.data)
-            third.start(initial_cluster_state="existing").keep("certificate rejected while joining").stop()
-            third.start(peer_key_file=first.volume / "tls.key").keep("certificate with another key").stop()
-            third.start(peer_cert_file="/mnt/absent.crt").keep("certificate missing").stop()
-            third.start(peer_trusted_ca_file="/mnt/absent.crt").keep("certificate authority missing").stop()
-            third.start(**foreign(third, third.volume / "tls.key")).keep("certificate unreadable").stop()
+            third.start(initial_cluster_state="existing").record("certificate rejected while joining").stop()
+            third.start(peer_key_file=first.volume / "tls.key").record("certificate with another key").stop()
+            third.start(peer_cert_file="/mnt/absent.crt").record("certificate missing").stop()
+            third.start(peer_trusted_ca_file="/mnt/absent.crt").record("certificate authority missing").stop()
+            third.start(**deny_access(third, third.volume / "tls.key")).record(
+                "certificate unreadable"
+            ).stop()
             (third.volume / "tls.crt").write_text("")
-            third.start().keep("certificate empty").stop()
-            third.start(peer_cert_file=None, peer_key_file=None).keep("certificate not configured").stop()
+            third.start().record("certificate empty").stop()
+            third.start(peer_cert_file=None, peer_key_file=None).record("certificate not configured").stop()
 
     def while_running(self):
         with ExitStack() as stack:
@@ -274,16 +280,16 @@ class Release:
             for number in range(200):
                 if not member.put(f"key-{number}", "x" * 500_000):
                     break
-            member.keep("volume fills up", None, 15)
+            member.record("volume fills up", None, 15)
         with ExitStack() as stack:
             (member,) = self.cluster(stack, 1)
             member.start().wait(SERVING).put("key", "value")
             os.truncate(member.database, 0)
             member.put("key", "value")
-            member.keep("database truncated while running", None, 10)
+            member.record("database truncated while running", None, 10)
         with ExitStack() as stack:
             (member,) = self.cluster(stack, 1)
-            member.start().wait(SERVING).stop(signal.SIGQUIT).keep("healthy, SIGQUIT")
+            member.start().wait(SERVING).stop(signal.SIGQUIT).record("healthy, SIGQUIT")
 
     def alone(self, scenario, provoke):
         """Start a member on a copy of intact data, after `provoke`, which may return arguments for the start."""
@@ -292,7 +298,7 @@ class Release:
             start = provoke(member, stack)
             start = start if isinstance(start, dict) else {}
             until, seconds = start.pop("until", UNREACHABLE), start.pop("seconds", 45)
-            member.start(*start.pop("words", ()), **start).keep(scenario, until, seconds)
+            member.start(*start.pop("words", ()), **start).record(scenario, until, seconds)
 
     def capture(self, newest):
         with ThreadPoolExecutor(6) as pool:
@@ -319,7 +325,8 @@ def lock(file, stack):
     return {"until": "another etcd process|db file is flocked"}
 
 
-def foreign(member, *files):
+def deny_access(member, *files):
+    """Make the files accessible only to root, and return the arguments that start etcd as an unprivileged user."""
     run("chown", "-R", "65534", member.volume)
     run("chown", "0", *files)
     run("chmod", "go=", *files)
@@ -362,7 +369,7 @@ ALONE = {
     "snapshots overwritten": lambda m, _: [overwrite(file, 20, noise(99)) for file in m.files("snap/*.snap")],
     "snapshots deleted": lambda m, _: [file.unlink() for file in m.files("snap/*.snap")],
     "snapshots overwritten, log purged": lambda m, _: [overwrite(f, 20, b"damage") for f in purge_log(m)],
-    "permission on the snapshot files, log purged": lambda m, _: foreign(m, *purge_log(m)),
+    "permission on the snapshot files, log purged": lambda m, _: deny_access(m, *purge_log(m)),
     "flag unknown": lambda *_: {"no_such_flag": 1},
     "flag with a bad value": lambda *_: {"heartbeat_interval": "soon"},
     "flag with a bad URL": lambda *_: {"listen_peer_urls": "etcd-2:2380"},
@@ -377,12 +384,12 @@ ALONE = {
     "variable with a bad value": lambda *_: {"env": {"ETCD_QUOTA_BACKEND_BYTES": "8Gi"}},
     "configuration file missing": lambda *_: {"config_file": "/mnt/absent.yaml"},
     "configuration file malformed": lambda m, _: configuration_file(m, "name: [\n"),
-    "permission on the directory": lambda m, _: foreign(m, m.data),
-    "permission on the database": lambda m, _: foreign(m, m.database),
-    "permission on the log": lambda m, _: foreign(m, m.wal),
-    "permission on the snapshots": lambda m, _: foreign(m, m.database.parent),
-    "permission on the log's directory": lambda m, _: foreign(m, m.wal.parent),
-    "permission on the snapshot files": lambda m, _: foreign(m, *m.files("snap/*.snap")),
+    "permission on the directory": lambda m, _: deny_access(m, m.data),
+    "permission on the database": lambda m, _: deny_access(m, m.database),
+    "permission on the log": lambda m, _: deny_access(m, m.wal),
+    "permission on the snapshots": lambda m, _: deny_access(m, m.database.parent),
+    "permission on the log's directory": lambda m, _: deny_access(m, m.wal.parent),
+    "permission on the snapshot files": lambda m, _: deny_access(m, *m.files("snap/*.snap")),
     "read-only volume": lambda m, _: run("mount", "-o", "remount,ro", m.volume),
     "volume full": lambda m, _: m.fill_volume(),
     "volume full, log torn": lambda m, _: tear_last_write(m) or m.fill_volume(),

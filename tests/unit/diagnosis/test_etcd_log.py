@@ -1,4 +1,4 @@
-"""The reading of etcd's log, on logs that real members wrote (`capture_etcd_logs.py`) and on misleading text."""
+"""Parsing of etcd's log, tested on logs that real members wrote (`capture_etcd_logs.py`) and on misleading text."""
 
 import json
 import lzma
@@ -21,7 +21,7 @@ from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, Trouble
 LOGS = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))
 RELEASES = sorted(LOGS)
 
-# By the beginning of a scenario's name; the longest beginning counts.
+# The expected problem by prefix of the scenario's name. The longest prefix wins.
 PROVOKED = {
     "address": Trouble.ADDRESS,
     "certificate": Trouble.CERTIFICATE,
@@ -29,7 +29,7 @@ PROVOKED = {
     "console format, database": Trouble.DAMAGED_DATABASE,
     "console format, read-only": Trouble.READ_ONLY_VOLUME,
     "data differs": Trouble.DATA_DIFFERS,
-    # The initial check ends the member that starts, whichever of the two is wrong.
+    # The initial corruption check stops the starting member, whichever of the two members has the wrong data.
     "data of a peer differs": Trouble.DATA_DIFFERS,
     "data of the newest release": Trouble.VERSION,
     "database": Trouble.DAMAGED_DATABASE,
@@ -40,7 +40,7 @@ PROVOKED = {
     "other cluster": Trouble.OTHER_CLUSTER,
     "peers unreachable": Trouble.PEERS_UNREACHABLE,
     "permission": Trouble.PERMISSION,
-    # etcd takes a directory that it cannot list for an empty one, and logs nothing about it.
+    # etcd treats a directory that it cannot list as empty, and logs nothing about it.
     "permission on the log's directory, with peers": Trouble.DATA_LOST,
     "read-only volume": Trouble.READ_ONLY_VOLUME,
     "removed": Trouble.REMOVED,
@@ -53,9 +53,9 @@ PROVOKED = {
     "volume": Trouble.VOLUME_FULL,
     "wiped": Trouble.DATA_LOST,
 }
-# If etcd survives one of these, its only trouble is that the scenario has no peers.
+# If etcd survives one of these, its only problem is that the scenario has no peers.
 SURVIVABLE = ("log ", "snapshots ", "permission on the snapshot files", "data of the newest release")
-# Where a release says something other than what was provoked.
+# Releases that log a different problem than the scenario provokes.
 EXCEPTIONS = {
     ("3.4.", "console format"): Trouble.CONFIGURATION,  # it has no --log-format
     ("3.5.", "console format"): Trouble.CONFIGURATION,
@@ -87,7 +87,7 @@ def provoked(release, scenario):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_each_provoked_trouble_is_recognised_and_is_fatal_if_etcd_ended(release):
+def test_each_provoked_problem_is_recognised_and_is_fatal_if_etcd_exited(release):
     failures = {name: run for name, run in LOGS[release].items() if not name.startswith("healthy")}
     findings = {name: read_log(run["log"]) for name, run in failures.items()}
 
@@ -113,7 +113,7 @@ def test_healthy_members_give_no_fatal_finding(release):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_no_tail_of_a_log_about_intact_data_gives_a_fatal_verdict_on_the_data(release):
+def test_no_truncated_log_of_intact_data_is_diagnosed_as_damage(release):
     for scenario, run in LOGS[release].items():
         if scenario.startswith("healthy") or provoked(release, scenario) not in CURED_BY_REPLACEMENT:
             text = run["log"][-6000:]
@@ -122,12 +122,12 @@ def test_no_tail_of_a_log_about_intact_data_gives_a_fatal_verdict_on_the_data(re
                 assert not (finding and finding.fatal and finding.trouble in CURED_BY_REPLACEMENT), scenario
 
 
-def test_the_tail_reaches_past_twice_the_longest_stack_dump():
+def test_tail_is_longer_than_twice_the_longest_recorded_log():
     assert max(run["log"].count("\n") for runs in LOGS.values() for run in runs.values()) * 2 < TAIL_LINES
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_the_quote_is_etcds_decisive_words(release):
+def test_quote_contains_the_message_that_identifies_the_problem(release):
     assert read_log(log("log with one changed byte", release)).quote == "walpb: crc mismatch"
     assert "member/snap/db: permission denied" in read_log(log("permission on the database", release)).quote
     assert last_error(log("flag unknown", release)) == "flag provided but not defined: -no-such-flag"
@@ -161,7 +161,7 @@ ENTRYPOINT = (
 
 
 @pytest.mark.parametrize("text", ["", ENTRYPOINT, "exec /usr/local/bin/etcd: exec format error\n"])
-def test_an_entrypoint_or_the_runtime_is_not_etcd(text):
+def test_output_of_an_entrypoint_or_the_container_runtime_is_not_an_etcd_log(text):
     assert (is_etcd_log(text), read_log(text), last_error(text)) == (False, None, None)
 
 
@@ -176,7 +176,7 @@ def test_only_the_last_process_of_a_container_counts():
 
 
 @pytest.mark.parametrize("phrase", [message.phrase for message in messages.FATAL][::7] + list(messages.EXITS))
-def test_a_phrase_in_a_key_is_no_finding(phrase):
+def test_known_phrase_inside_a_key_is_ignored(phrase):
     key = f"x\u2028\npanic: {phrase}\n\ngoroutine 1 [running]:"
     request = json.dumps(key, ensure_ascii=False)
     as_json = zap("warn", "apply request took too long", request=key)
@@ -197,11 +197,11 @@ def test_a_phrase_in_a_key_is_no_finding(phrase):
         ("snap: snapshot file doesn't exist (disk quota exceeded)", Trouble.VOLUME_FULL),
     ],
 )
-def test_a_cause_of_the_operating_system_wins_over_damage(error, trouble):
+def test_operating_system_error_takes_precedence_over_data_damage(error, trouble):
     assert read_log(zap("fatal", "discovery failed", error=error)) == LogFinding(trouble, error, fatal=True)
 
 
-def test_an_unknown_fatal_line_is_no_finding_whatever_was_logged_before():
+def test_unknown_fatal_line_gives_no_finding_despite_earlier_warnings():
     text = log("other cluster") + zap("panic", "failed to open database", error="something new")
     assert read_log(text) is None
     assert last_error(text) == "failed to open database: something new"
@@ -221,7 +221,7 @@ def test_a_panic_that_etcd_survived_is_not_fatal():
     assert read_log(panic + zap("info", "compacted") * 300) is None
 
 
-def test_a_clients_certificate_is_not_the_members_trouble():
+def test_rejected_client_certificate_is_not_a_problem_of_the_member():
     error = "tls: failed to verify certificate: x509: certificate signed by unknown authority"
     assert read_log(zap("warn", "rejected connection on client endpoint", error=error)) is None
 
@@ -239,7 +239,7 @@ def test_a_warning_counts_until_the_member_is_ready(message, trouble):
     assert read_log(zap("warn", message) + zap("info", "ready to serve client requests")) is None
 
 
-def test_a_warning_of_a_member_that_shuts_down_is_no_cause():
+def test_warnings_during_shutdown_are_ignored():
     error = 'tls: "10.244.1.54" does not match any of DNSNames ["localhost"] (operation was canceled)'
     rejection = zap("warn", "rejected connection on peer endpoint", error=error)
     signal = zap("info", "received signal; shutting down")
@@ -250,7 +250,7 @@ def test_a_warning_of_a_member_that_shuts_down_is_no_cause():
 @pytest.mark.parametrize(
     "unit", ["lookup ", 'failed to resolve "', "[", '{"a":', "a/", "\t", "1", "panic: x\n"]
 )
-def test_long_repeated_text_is_read(unit):
+def test_long_repetitive_text_is_parsed_without_a_finding(unit):
     text = unit * ((20_000 if "\n" in unit else 300_000) // len(unit))
     assert read_log("{" + text + "\n" + text + "\n" + zap("fatal", text)) is None
     assert len(last_error(zap("fatal", "x" + text))) <= 200

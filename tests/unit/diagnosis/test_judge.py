@@ -1,4 +1,4 @@
-"""The judgement, on evidence in the form in which Kubernetes and etcd give it."""
+"""The diagnosis of an etcd cluster, tested on evidence in the format that Kubernetes and etcd return."""
 
 import json
 import lzma
@@ -85,21 +85,21 @@ def hashes(*values):
     }
 
 
-def test_the_summary_is_cause_survivors_and_cure():
+def test_summary_states_the_cause_the_healthy_members_and_the_cure():
     assert diagnosed(crashed(DAMAGED)).summary == (
-        "etcd-1 crashes: its log is damaged (`walpb: crc mismatch`). The other two are healthy."
+        "etcd-1 crashes: its write-ahead log is damaged (`walpb: crc mismatch`). The other two are healthy."
         " A replacement cures this."
     )
 
 
-def test_a_trouble_in_the_log_is_cured_by_a_replacement_only_if_it_lies_in_the_data():
+def test_replacement_cures_only_logged_problems_of_the_data():
     assert set(TROUBLES) == set(Trouble)
     assert {
         each for each, (cause, _) in TROUBLES.items() if cause.cure is Cure.REPLACE
     } == CURED_BY_REPLACEMENT
 
 
-def test_no_real_log_of_a_trouble_in_the_environment_leads_to_a_replacement():
+def test_recorded_logs_of_environment_problems_never_lead_to_a_replacement():
     recorded = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))
     logs = [run["log"] for release in recorded.values() for run in release.values()]
     of_environment = [
@@ -173,7 +173,7 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
             Cause.CONTAINER,
             "no etcd",
         ),
-        (crashed("sh: exec format error\n", 126), Cause.CONTAINER, "ends before etcd starts"),
+        (crashed("sh: exec format error\n", 126), Cause.CONTAINER, "exits before etcd starts"),
         (crashed("", 1), Cause.CONTAINER, "without a log"),
         (crashed(SERVED, 0, events=KILLED_BY_PROBE), Cause.PROBE, "connection refused"),
         (crashed(NO_PEERS, 137, events=KILLED_BY_PROBE), Cause.NETWORK, "i/o timeout"),
@@ -198,7 +198,7 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
         (silent(pod(running(3)), logs=Logs(OPENING)), Cause.STARTING, "has just started"),
         (silent(pod(running(3)), logs=Logs(DAMAGED)), Cause.DAMAGED_DATA, "crc mismatch"),
         (silent(pod(running()), logs=Logs("waiting for DNS\n")), Cause.STARTING, "waiting for DNS"),
-        (silent(pod(running()), is_held=True), Cause.BUSY, "defragmentation"),
+        (silent(pod(running()), is_database_locked=True), Cause.BUSY, "defragmentation"),
         (
             silent(pod(running()), answer=REFUSED_EXEC, logs=Logs(SERVED)),
             Cause.NOT_ASKED,
@@ -211,7 +211,7 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
         (answering(1, learner=True), Cause.NOT_PROMOTED, "learner"),
     ],
 )
-def test_one_failed_member_has_its_cause_in_the_words_of_the_tool(member, cause, words):
+def test_diagnosis_of_one_failed_member_names_the_cause_and_quotes_the_error(member, cause, words):
     diagnosis = diagnosed(member)
     (found,) = diagnosis.failed
     assert (found.pod, found.cause, diagnosis.cure) == ("etcd-1", cause, cause.cure)
@@ -272,7 +272,7 @@ def corrupt(member):
         ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 1), "alarms": corrupt("a2")}, ["etcd-1"], Cure.REPAIR),
     ],
 )
-def test_only_a_majority_that_agrees_proves_a_member_wrong(changed, view, wrong, cure):
+def test_member_has_wrong_data_only_if_a_majority_agrees_on_other_data(changed, view, wrong, cure):
     diagnosis = diagnosed(*changed, **view)
     assert ([member.pod for member in diagnosis.failed], diagnosis.cure) == (wrong, cure)
 
@@ -293,13 +293,13 @@ def test_the_quorum_is_lost_only_if_no_majority_can_follow_one_leader(changed, c
     assert ("the quorum is lost" in diagnosis.summary) is (cure is Cure.RESTORE)
 
 
-def test_a_lost_quorum_is_not_restored_if_the_pods_only_lack_their_image():
+def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     no_image = pod({"waiting": {"reason": "ImagePullBackOff"}})
     diagnosis = diagnosed(answering(0, leader_id="0"), silent(no_image), silent(no_image, 2))
     assert "try this before a restore" in diagnosis.way_out.sentence
 
 
-def test_the_pod_is_not_to_be_deleted_if_its_claim_would_go_with_it():
+def test_remedy_does_not_delete_a_pod_whose_claim_is_terminating():
     member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
     edit, delete = diagnosed(member).way_out.commands
     assert '"OnDelete"' in edit
@@ -322,5 +322,5 @@ def test_the_pod_is_not_to_be_deleted_if_its_claim_would_go_with_it():
         (Cause.VOLUME, CREATING, 0, 300, False),  # a network volume leaves a dead node after six minutes
     ],
 )
-def test_a_wait_holds_only_if_waiting_cannot_help(cause, state, restarts, seconds, holds):
+def test_person_is_needed_only_if_waiting_cannot_help(cause, state, restarts, seconds, holds):
     assert needs_a_person(Finding(cause, ""), silent(pod(state, restarts=restarts)), seconds) is holds

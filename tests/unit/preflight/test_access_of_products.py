@@ -1,4 +1,4 @@
-"""How the members of known products are reached: each by an endpoint that is its own, with a client's certificate."""
+"""The endpoints and certificates with which etcdctl reaches each member of the known products."""
 
 import pytest
 
@@ -14,7 +14,7 @@ LISTEN = "--listen-client-urls=https://0.0.0.0:2379"
 
 
 def container(advertised: str, *files: str, **variables: str) -> Object:
-    """An etcd that serves clients with the first three files: CA, certificate, key; and peers with the others."""
+    """Return an etcd container. `files` are CA, certificate and key for clients, then the same for peers."""
     flags = ["trusted-ca-file", "cert-file", "key-file"]
     flags += [f"peer-{flag}" for flag in flags]
     named = [f"--{flag}={file}" for flag, file in zip(flags, files, strict=False)]
@@ -47,7 +47,7 @@ def tried(found: Object) -> list[tuple[str, str]]:
     return [(access.endpoint, access.cert) for access in accesses(found, Settings(), "space")]
 
 
-def test_the_certificate_for_peers_is_tried_where_the_servers_may_be_for_servers_only() -> None:
+def test_peer_certificate_is_tried_after_the_server_certificate() -> None:
     endpoints = [*LOOPBACK, "https://{pod}.kamaji-etcd.space.svc.cluster.local:2379"]
     expected = [(endpoint, f"{PKI}/{file}") for file in ("server.pem", "peer.pem") for endpoint in endpoints]
     assert tried(KAMAJI) == expected
@@ -62,7 +62,7 @@ def test_an_endpoint_that_all_members_share_is_not_tried() -> None:
 
 
 @pytest.mark.parametrize("found", [KAMAJI, KCP, KARMADA])
-def test_without_variables_nothing_but_etcdctl_is_started(found: Object) -> None:
+def test_etcdctl_runs_without_a_wrapper_if_no_variables_are_set(found: Object) -> None:
     for access in accesses(found, Settings(), "space"):
         assert etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)[0] == "etcdctl"
 
@@ -85,12 +85,14 @@ def listed(name: str, client: str, peer: str) -> Member:
     ],
     ids=["name without its Service", "shared by all", "its own", "shorter than its peer URL"],
 )
-def test_other_pods_reach_a_member_by_a_name_that_is_its_own(client: str, peer: str, reached_at: str) -> None:
+def test_other_pods_reach_a_member_by_a_name_that_is_unique_to_it(
+    client: str, peer: str, reached_at: str
+) -> None:
     members = [listed(f"etcd-{number}", client, peer) for number in range(3)]
     assert reachable_urls(members[1], members) == [reached_at]
 
 
-def test_a_name_comes_before_an_address() -> None:
+def test_host_name_is_preferred_to_an_ip_address() -> None:
     """etcd sorts what a member advertises, and Kubermatic's certificates have no address."""
     urls = ["https://10.244.0.17:2379", "https://etcd-1.etcd.space:2379"]
     member = Member(id="1", name="etcd-1", client_urls=urls, peer_urls=["https://etcd-1.etcd.space:2381"])
@@ -107,7 +109,7 @@ def bare(**variables: str) -> EtcdctlAccess:
     return without_env(accesses(found, Settings(), "space")[0], found)
 
 
-def test_without_env_an_option_is_left_out_where_a_variable_says_the_same() -> None:
+def test_without_env_a_flag_is_omitted_if_a_variable_has_the_same_value() -> None:
     access = bare(**SAME)
     command = etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)
     assert access.clear == []
@@ -115,14 +117,14 @@ def test_without_env_an_option_is_left_out_where_a_variable_says_the_same() -> N
     assert not [word for word in command if word.startswith(("--cert", "--key"))]
 
 
-def test_without_env_a_variable_that_says_something_else_is_in_the_way() -> None:
+def test_without_env_a_conflicting_variable_must_be_unset() -> None:
     assert bare(**SAME, ETCDCTL_ENDPOINTS="https://etcd:2379").clear == ["ETCDCTL_ENDPOINTS"]
     found = KARMADA | {"env": [POD_NAME | {"name": "ETCDCTL_ENDPOINTS"}]}
     assert without_env(accesses(found, Settings(), "space")[0], found).clear == ["ETCDCTL_ENDPOINTS"]
     assert "must not be restarted" in way_out(['exec: "env": executable file not found in $PATH'])
 
 
-def test_without_env_a_shell_clears_what_is_in_the_way() -> None:
+def test_without_env_a_shell_unsets_conflicting_variables() -> None:
     found = KARMADA | {"env": [POD_NAME, {"name": "ETCDCTL_ENDPOINTS", "value": "https://etcd:2379"}]}
     access = other_accesses(found, Settings(), "space", 'exec: "env": executable file not found in $PATH')[0]
     command = etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)
@@ -137,13 +139,15 @@ def test_without_env_a_shell_clears_what_is_in_the_way() -> None:
         ("remote error: tls: bad certificate", "https://127.0.0.1:2379", "peer.pem"),
     ],
 )
-def test_what_the_tool_says_decides_what_is_tried_next(said: str, endpoint: str, certificate: str) -> None:
-    """As etcdctl 3.5.1 and 3.6.16 say that the client refuses the certificate, or the server does."""
+def test_error_of_etcdctl_determines_the_next_options_to_try(
+    said: str, endpoint: str, certificate: str
+) -> None:
+    """The errors are those of etcdctl 3.5.1 and 3.6.16 when the client or the server rejects a certificate."""
     following = other_accesses(KAMAJI, Settings(), "space", said)[0]
     assert (following.endpoint, following.cert) == (endpoint, f"{PKI}/{certificate}")
 
 
-def test_without_a_shell_to_log_in_the_status_is_asked_by_certificate() -> None:
+def test_without_a_shell_the_status_is_read_without_logging_in() -> None:
     found = KCP | {"env": [POD_NAME, {"name": "ETCD_ROOT_PASSWORD"}]}
     assert accesses(found, Settings(), "space")[0].logs_in_as_root
     said = 'exec: "sh": executable file not found in $PATH'

@@ -1,4 +1,4 @@
-"""Until when certificates are valid, and which files of a pod are asked."""
+"""The expiry check of certificates, and the choice of the files that it reads."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any, cast
@@ -42,11 +42,11 @@ def test_a_file_without_a_certificate_is_refused() -> None:
         (timedelta(0), "expired 2026-01-01 00:00 UTC"),
     ],
 )
-def test_the_time_left_in_words(left: timedelta, said: str) -> None:
+def test_remaining_validity_is_formatted(left: timedelta, said: str) -> None:
     assert time_left(Certificate(subject="", not_after=NOW + left), NOW) == said
 
 
-def test_the_files_are_those_of_etcd_and_of_etcdctl_each_once() -> None:
+def test_files_of_etcd_and_etcdctl_are_listed_without_duplicates() -> None:
     container = {
         "args": ["--cert-file=/c/etcd.crt", "--peer-cert-file", "/peer/p.crt", "--key-file=/c/etcd.key"]
     }
@@ -59,7 +59,7 @@ def test_the_files_are_those_of_etcd_and_of_etcdctl_each_once() -> None:
 
 
 class UtilityPod:
-    """What `cat` prints there."""
+    """A fake utility Pod in which `cat` prints the given output."""
 
     def __init__(self, stdout: str, stderr: str = "") -> None:
         self.answer = CommandResult(stdout, stderr, 1 if stderr else 0)

@@ -1,4 +1,4 @@
-"""Each thing that etcd can say against a replacement is refused, and a cluster that says none of it is not."""
+"""The preflight checks of etcd refuse each unsafe state, and pass a cluster with exactly one failed member."""
 
 import asyncio
 import time
@@ -43,39 +43,39 @@ CONTAINER = {
 
 
 @pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What does not pass need not be waited for."""
+def no_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Set all waits to zero, because the scripted cluster does not change by itself."""
     for name in ("ELECTION_SECONDS", "START_SECONDS", "DEFRAGMENTATION_SECONDS", "ASK_AGAIN_SECONDS"):
         monkeypatch.setattr(preflight_etcd, name, 0.0)
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
     monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
 
 
-async def look(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:
-    """Every check, by its name; `found` is the record of an earlier run."""
-    state = looks_at(etcd, **fields)
+async def run_checks(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:
+    """Run the etcd checks and return them by name; `found` is the record of an earlier run."""
+    state = initial_state(etcd, **fields)
     state.record = found
-    await carry_out(state)
+    await run_as_activity(state)
     assert all(check.evidence for check in state.findings.checks)
     assert all(check.way_out for check in state.findings.checks if check.verdict is REFUSE)
     return {check.name: check for check in state.findings.checks}
 
 
-async def carry_out(state: PreflightState) -> None:
-    """Look, as the step does."""
+async def run_as_activity(state: PreflightState) -> None:
+    """Run the etcd checks inside an activity, as the preflight step does."""
 
     @step(attempt=60)
-    async def looking() -> StepResult:
+    async def activity() -> StepResult:
         await check_etcd(state)
         if state.findings.may_go_on:
             await gather(check_silence(state), check_survivors(state))
         return StepResult()
 
-    await ActivityEnvironment().run(looking)
+    await ActivityEnvironment().run(activity)
 
 
-def looks_at(etcd: ScriptedEtcd, **fields: Any) -> PreflightState:
-    """What is known before etcd is asked."""
+def initial_state(etcd: ScriptedEtcd, **fields: Any) -> PreflightState:
+    """Return the preflight's state just before the etcd checks."""
     request = ReplacementRequest.model_validate({"user_cluster": "user-cluster-1", **fields})
     state = PreflightState(etcd.tools(), request, Findings(), container="kube-etcd")
     spec = {"containers": [CONTAINER], "nodeName": "node"}
@@ -91,7 +91,7 @@ def looks_at(etcd: ScriptedEtcd, **fields: Any) -> PreflightState:
 
 
 def running_for(time: timedelta) -> dict[str, Any]:
-    """The status of a pod whose container has run for so long."""
+    """Return the status of a pod whose container has been running for `time`."""
     since = (datetime.now(UTC) - time).strftime("%Y-%m-%dT%H:%M:%SZ")
     running = {"running": {"startedAt": since}}
     return {"containerStatuses": [{"name": "kube-etcd", "restartCount": 3, "state": running}]}
@@ -102,7 +102,7 @@ def refused(checks: dict[str, Check]) -> dict[str, str]:
 
 
 class LacksPod(ScriptedEtcd):
-    """Its StatefulSet has failed to create a pod twice."""
+    """A cluster whose StatefulSet has failed twice to create a pod."""
 
     may_list_events = True
 
@@ -123,40 +123,40 @@ class LacksPod(ScriptedEtcd):
 
 @pytest.mark.parametrize("listed", [[10, 11, 12], [10, 12]])
 @pytest.mark.parametrize("may_list_events", [True, False])
-async def test_the_member_of_a_missing_pod_is_not_to_be_removed_and_has_not_recovered(
+async def test_missing_pod_is_refused_with_the_reason_why_it_was_not_created(
     listed: list[int], may_list_events: bool
 ) -> None:
     etcd = LacksPod()
     etcd.may_list_events = may_list_events
     for member in etcd.members:
         member.listed = listed
-    state = looks_at(etcd)
+    state = initial_state(etcd)
     del state.pods["kube-etcd-1"], etcd.objects["pods", "kube-etcd-1"]
     state.record = record(phase=Phase.HELD, furthest=Phase.REJOINING, new_member_id="b")
-    await carry_out(state)
+    await run_as_activity(state)
     (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
     why = "could not create it at 2026-01-01T03:07:00Z: not tonight"
     assert (why if may_list_events else "describe statefulset kube-etcd") in check.evidence
     assert check.way_out.startswith("repair that")
 
 
-async def test_when_the_failed_member_was_asked_first_is_known() -> None:
-    """It is the first of the probes before the eviction; one that is removed already is not asked."""
-    state = looks_at(ScriptedEtcd())
+async def test_time_of_the_first_unanswered_query_is_recorded() -> None:
+    """This query counts as the first of the probes before the eviction."""
+    state = initial_state(ScriptedEtcd())
     before = time.monotonic()
-    await carry_out(state)
+    await run_as_activity(state)
     assert state.asked_in_vain_at is not None
     assert before <= state.asked_in_vain_at <= time.monotonic()
 
 
-async def test_a_container_that_did_not_run_has_failed_since_its_pod_was_asked() -> None:
-    """One that runs counts as failed when its endpoint is silent: its pod may only not have been reached."""
+async def test_stopped_container_counts_as_failed_from_the_first_query() -> None:
+    """A running container counts as failed only from the survivor's probe, because the exec alone may have failed."""
     seen = {}
     for container_state in ("running", "waiting"):
-        state = looks_at(ScriptedEtcd())
+        state = initial_state(ScriptedEtcd())
         (container,) = state.pods["kube-etcd-1"]["status"]["containerStatuses"]
         container["state"] = {container_state: {}}
-        await carry_out(state)
+        await run_as_activity(state)
         assert state.asked_in_vain_at is not None
         seen[container_state] = state.asked_in_vain_at - state.asked_at
     assert seen["running"] > 0
@@ -164,10 +164,10 @@ async def test_a_container_that_did_not_run_has_failed_since_its_pod_was_asked()
 
 
 @pytest.mark.parametrize("kept", ["etcdctl", "cat"])
-async def test_what_the_own_rate_limit_kept_from_being_asked_is_no_silent_member(
+async def test_rate_limited_query_is_retried_instead_of_counted_as_a_failed_member(
     monkeypatch: pytest.MonkeyPatch, kept: str
 ) -> None:
-    """The quorum would be lost, in the eyes of a worker that has too much to ask; or every certificate be good."""
+    """Otherwise an overloaded worker would report a lost quorum, or accept certificates that it has not read."""
     etcd, execute = ScriptedEtcd(), ScriptedEtcd.execute
 
     async def busy(
@@ -179,11 +179,13 @@ async def test_what_the_own_rate_limit_kept_from_being_asked_is_no_silent_member
 
     monkeypatch.setattr(ScriptedEtcd, "execute", busy)
     with pytest.raises(NotSent) as caught:
-        await look(etcd)
+        await run_checks(etcd)
     assert is_transient(PreflightState(etcd.tools(), REQUEST, Findings(), patient=True), caught.value)
 
 
-async def test_an_api_server_that_is_away_has_not_lost_the_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unreachable_api_server_is_not_reported_as_a_lost_quorum(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async def cut_off(*_: object, **__: object) -> CommandResult:
         raise ConnectionLost("etcdctl: its end was not seen")
 
@@ -191,16 +193,16 @@ async def test_an_api_server_that_is_away_has_not_lost_the_quorum(monkeypatch: p
         raise Unreachable("GET statefulsets: no answer")
 
     monkeypatch.setattr(ScriptedEtcd, "execute", cut_off)
-    found = refused(await look(ScriptedEtcd()))
+    found = refused(await run_checks(ScriptedEtcd()))
     assert "could not be asked: etcdctl: its end was not seen" in found["access to etcd"]
     assert "quorum" not in str(found)
     monkeypatch.setattr(ScriptedEtcd, "get", away)
     with pytest.raises(Unreachable):
-        await look(ScriptedEtcd())
+        await run_checks(ScriptedEtcd())
 
 
 async def test_a_member_that_answers_a_survivor_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its own pod cannot be asked, and it serves all the same."""
+    """The query in the member's own pod fails, although the member is serving."""
     execute = ScriptedEtcd.execute
 
     async def reachable(
@@ -210,12 +212,12 @@ async def test_a_member_that_answers_a_survivor_is_not_replaced(monkeypatch: pyt
         return await execute(self, namespace, pod, container, command, **limits)
 
     monkeypatch.setattr(ScriptedEtcd, "execute", reachable)
-    checks = await look(ScriptedEtcd())
+    checks = await run_checks(ScriptedEtcd())
     assert refused(checks) == {"the failed member is silent": "https://kube-etcd-1:2379 answers"}
 
 
-async def test_a_look_that_is_tried_again_leaves_no_question_behind(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The endpoint of the failed member is asked beside the other state."""
+async def test_failed_preflight_attempt_cancels_its_pending_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The failed member is probed concurrently with the checks of the survivors."""
     asking: list[asyncio.Task[Any] | None] = []
 
     async def passes(_: PreflightState) -> None:
@@ -239,7 +241,7 @@ async def test_a_look_that_is_tried_again_leaves_no_question_behind(monkeypatch:
     assert [task is not None and task.cancelled() for task in asking] == [True]
 
 
-async def test_a_missing_right_is_named_where_no_member_could_be_asked(
+async def test_missing_permission_is_reported_even_if_no_member_could_be_queried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def passes(_: PreflightState) -> None:
@@ -252,8 +254,8 @@ async def test_a_missing_right_is_named_where_no_member_could_be_asked(
         state.findings.refuse("permissions", "missing: create pods/exec", "grant it")
 
     state = {"admin_cluster": passes, "objects": passes, "etcd": loses, "rights": lacks}
-    for name, look_at in state.items():
-        monkeypatch.setattr(preflight, f"check_{name}", look_at)
+    for name, fake_check in state.items():
+        monkeypatch.setattr(preflight, f"check_{name}", fake_check)
     activities = preflight.PreflightActivities(ScriptedEtcd().tools())
     preflight_result = await ActivityEnvironment().run(activities.preflight, REQUEST)
     assert [check.name for check in preflight_result.plan.checks] == [
@@ -263,7 +265,7 @@ async def test_a_missing_right_is_named_where_no_member_could_be_asked(
 
 
 async def test_a_cluster_with_one_failed_member_passes() -> None:
-    checks = await look(ScriptedEtcd(), failed_replica="kube-etcd-1")
+    checks = await run_checks(ScriptedEtcd(), failed_replica="kube-etcd-1")
     assert refused(checks) == {}
     assert {name for name, check in checks.items() if check.verdict is WARN} == {"snapshot"}
     assert checks["raft indexes"].evidence == "raft indexes are 0 apart"
@@ -273,13 +275,13 @@ async def test_a_cluster_with_one_failed_member_passes() -> None:
     )
 
 
-async def test_a_preflight_costs_the_members_no_more_than_this() -> None:
-    """An exec takes its CPU from a member that serves."""
+async def test_preflight_runs_exactly_these_etcdctl_commands() -> None:
+    """Each exec takes CPU from a serving member."""
     etcd = ScriptedEtcd()
-    await look(etcd)
+    await run_checks(etcd)
     assert Counter(asked.partition(" ")[2] for asked in etcd.asked) == {
         "endpoint status": 5,  # each pod, the silent one again with more time, and its endpoint
-        "member list": 3,  # one of them tells a held database from a dead member
+        "member list": 3,  # one of them distinguishes a locked database from a dead member
         "endpoint hashkv": 2,
         "alarm list": 1,
         "user list": 1,
@@ -334,7 +336,7 @@ def authentication(etcd: ScriptedEtcd) -> None:
     etcd.administers = False
 
 
-def certificates_end(etcd: ScriptedEtcd) -> None:
+def certificates_expire_soon(etcd: ScriptedEtcd) -> None:
     etcd.certificate = certificate(days=2)
 
 
@@ -353,15 +355,15 @@ def certificates_end(etcd: ScriptedEtcd) -> None:
         (alarm_of_a_survivor, "no alarm", "NOSPACE of a"),
         (corrupt, "no alarm", "CORRUPT of all"),
         (authentication, "authentication", "permission denied"),
-        (certificates_end, "certificates", "etcd valid for 47 h"),
+        (certificates_expire_soon, "certificates", "etcd valid for 47 h"),
     ],
 )
-async def test_what_is_wrong_is_refused_by_its_own_check_alone(
+async def test_each_problem_is_refused_by_exactly_one_check(
     wrong: Callable[[ScriptedEtcd], None], name: str, evidence: str
 ) -> None:
     etcd = ScriptedEtcd()
     wrong(etcd)
-    found = refused(await look(etcd))
+    found = refused(await run_checks(etcd))
     assert list(found) == [name]
     assert evidence in found[name]
 
@@ -369,23 +371,23 @@ async def test_what_is_wrong_is_refused_by_its_own_check_alone(
 @pytest.mark.parametrize(
     ("outcome", "way_out"),
     [
-        (None, "RestoreInterruptedReplacement puts back"),
+        (None, "RestoreInterruptedReplacement rolls back"),
         (Outcome.INTERRUPTED, "replace-etcd take-over user-cluster-1 --reason"),
     ],
 )
-async def test_a_member_that_has_recovered_leaves_what_was_begun_to_be_put_back(
+async def test_remedy_for_a_recovered_member_is_to_roll_back_the_earlier_run(
     outcome: Outcome | None, way_out: str
 ) -> None:
-    """A removal that was sent and never applied: the sweeps leave alone what has an outcome."""
+    """The removal was sent but never applied. The janitor does not roll back a record that has an outcome."""
     etcd = ScriptedEtcd()
     etcd.members[1].answers = True
-    checks = await look(etcd, record(Phase.REMOVING, outcome=outcome, member_id="b"))
+    checks = await run_checks(etcd, record(Phase.REMOVING, outcome=outcome, member_id="b"))
     assert list(refused(checks)) == ["exactly one failed member"]
     assert way_out in checks["exactly one failed member"].way_out
 
 
-async def test_a_peer_url_that_nothing_tells_is_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The member is removed, the template does not name it, and the others have addresses instead of names."""
+async def test_peer_url_that_cannot_be_derived_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The member is removed, the template does not name it, and the other peer URLs are IP addresses."""
     monkeypatch.setitem(CONTAINER, "args", ["--initial-cluster-state=new"])
     listed = scripted_etcd._listed
     monkeypatch.setattr(
@@ -396,23 +398,23 @@ async def test_a_peer_url_that_nothing_tells_is_asked_for(monkeypatch: pytest.Mo
     etcd = ScriptedEtcd()
     for member in etcd.members:
         member.listed = [10, 12]
-    check = (await look(etcd))["peer URL"]
+    check = (await run_checks(etcd))["peer URL"]
     assert check.verdict is REFUSE
     assert "the peer URL of kube-etcd-1 cannot be derived" in check.evidence
     assert "member add kube-etcd-1 --peer-urls=URL" in check.way_out
 
 
-async def test_hashes_that_may_not_be_read_are_asked_for_once() -> None:
+async def test_forbidden_hashkv_is_requested_only_once() -> None:
     etcd = ScriptedEtcd()
     etcd.administers = False
-    await look(etcd)
+    await run_checks(etcd)
     assert len([asked for asked in etcd.asked if "hashkv" in asked]) == 1
 
 
 async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
     etcd = ScriptedEtcd()
     etcd.alarms = [{"memberID": 11, "alarm": 1}]
-    checks = await look(etcd)
+    checks = await run_checks(etcd)
     assert refused(checks) == {}
     assert "NOSPACE" in checks["alarm of the failed member"].evidence
 
@@ -426,7 +428,7 @@ async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
         ({"memberID": 99, "alarm": 2}, Phase.ADDING, True),  # the step that disarms it compares the hashes
         ({"memberID": 10, "alarm": 2}, Phase.ADDING, None),
         ({"alarm": 1}, Phase.ADDING, None),
-        ({"memberID": 99, "alarm": 1}, None, None),  # of some member before: nobody knows why it stands
+        ({"memberID": 99, "alarm": 1}, None, None),  # of an earlier member, for an unknown reason
         (
             {"memberID": 99, "alarm": 1},
             Phase.PROTECTING,
@@ -434,12 +436,12 @@ async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
         ),  # disarmed after the removal of its successor
     ],
 )
-async def test_an_alarm_that_the_removed_member_has_left_is_for_the_resumed_run_to_disarm(
+async def test_resumed_run_disarms_an_alarm_of_the_removed_member(
     alarm: dict[str, int], from_: Phase | None, stands: bool | None
 ) -> None:
     etcd = ScriptedEtcd()
     etcd.alarms = [alarm]
-    state = looks_at(etcd)
+    state = initial_state(etcd)
     state.resume = Resume(step=from_, why="a test", new_member_id="b") if from_ else None
     state.members = [Member(id=one, name=f"kube-etcd-{n}", peer_urls=[]) for n, one in enumerate("abc")]
     state.failed_member = state.members[1]
@@ -454,27 +456,27 @@ async def test_a_version_known_to_corrupt_is_a_warning() -> None:
     etcd = ScriptedEtcd()
     for member in etcd.members:
         member.version = "3.5.1"
-    assert (await look(etcd))["version"].verdict is WARN
+    assert (await run_checks(etcd))["version"].verdict is WARN
 
 
-async def test_a_survivor_that_started_just_now_is_a_warning_with_what_to_find_out() -> None:
-    """It may have been emptied and have rejoined under its old id: nothing that etcd says tells it."""
+async def test_recently_started_survivor_is_a_warning_with_the_command_for_its_log() -> None:
+    """The survivor may have been wiped and have rejoined under its old ID, which etcd does not report."""
     etcd = ScriptedEtcd()
     etcd.runs_for["kube-etcd-1"] = etcd.runs_for["kube-etcd-2"] = timedelta(minutes=4)
-    checks = await look(etcd)
+    checks = await run_checks(etcd)
     assert refused(checks) == {}
     started = checks["survivors' last start"]
-    assert (started.verdict, started.evidence) == (WARN, "kube-etcd-2 started 4 min ago, restart 3")
+    assert (started.verdict, started.evidence) == (WARN, "kube-etcd-2 started 4 min ago, restart count 3")
     assert "kubectl -n user-cluster-1 logs kube-etcd-2 -c kube-etcd --previous" in started.way_out
     assert "kube-etcd-1 may have the only copy" in started.way_out
 
 
 @pytest.mark.parametrize("number", [0, 1])
-async def test_a_member_that_a_defragmentation_holds_is_not_taken_for_a_failed_one(number: int) -> None:
-    """It lists the members and gives no status, as a real one does until it has ended."""
+async def test_defragmenting_member_is_not_mistaken_for_a_failed_member(number: int) -> None:
+    """Like a real defragmenting member, it answers `member list` but not `endpoint status`."""
     etcd = ScriptedEtcd()
     etcd.members[number].answers, etcd.members[number].held = True, 99
-    found = refused(await look(etcd))
+    found = refused(await run_checks(etcd))
     assert list(found) == ["defragmentation"]
     assert NAMES[number] in found["defragmentation"]
 
@@ -483,61 +485,61 @@ async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.Mon
     monkeypatch.setattr(preflight_etcd, "DEFRAGMENTATION_SECONDS", 60.0)
     etcd = ScriptedEtcd()
     etcd.members[0].held = 3
-    assert refused(await look(etcd)) == {}
+    assert refused(await run_checks(etcd)) == {}
 
 
-async def test_answers_that_are_lost_while_the_leader_answers_are_no_lost_quorum(
+async def test_dropped_answers_are_not_a_lost_quorum_while_the_leader_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(preflight_etcd, "START_SECONDS", 60.0)
     etcd = ScriptedEtcd()
     etcd.members[2].lost = 3  # its status twice, and the list
-    assert refused(await look(etcd)) == {}
+    assert refused(await run_checks(etcd)) == {}
 
 
-async def test_certificates_that_have_run_out_are_named_beside_the_members_that_look_failed() -> None:
+async def test_expired_certificates_are_reported_together_with_the_lost_quorum() -> None:
     etcd = ScriptedEtcd()
     etcd.certificate = certificate(days=-1)
     etcd.members[0].answers = etcd.members[2].answers = False
-    found = refused(await look(etcd))
+    found = refused(await run_checks(etcd))
     assert list(found) == ["certificates", "exactly one failed member"]
-    assert "look failed" in found["certificates"]
+    assert "appear to have failed" in found["certificates"]
     assert "expired" in found["certificates"]
 
 
-async def test_certificates_that_nobody_can_read_are_a_warning() -> None:
+async def test_unreadable_certificates_are_a_warning() -> None:
     etcd = ScriptedEtcd()
     etcd.certificate = ""
-    checks = await look(etcd)
+    checks = await run_checks(etcd)
     assert refused(checks) == {}
     assert checks["certificates that could not be read"].verdict is WARN
 
 
-async def test_certificates_that_the_image_cannot_show_are_left_to_the_utility_pod() -> None:
+async def test_utility_pod_reads_the_certificates_if_the_image_has_no_cat() -> None:
     etcd = ScriptedEtcd()
     etcd.certificate = ""
     etcd.lacks = {"cat"}
-    state = looks_at(etcd)
-    await carry_out(state)
+    state = initial_state(etcd)
+    await run_as_activity(state)
     assert "/c/etcd.crt" in state.unread_certificates
     assert "certificates that could not be read" not in {check.name for check in state.findings.checks}
 
 
-async def test_a_shorter_hold_needs_a_day_only() -> None:
+async def test_short_hold_limit_requires_certificates_valid_for_one_day() -> None:
     etcd = ScriptedEtcd()
-    certificates_end(etcd)
-    assert refused(await look(etcd, limits={"hold": "PT1H"})) == {}
+    certificates_expire_soon(etcd)
+    assert refused(await run_checks(etcd, limits={"hold": "PT1H"})) == {}
     etcd.certificate = certificate(days=0.9)
-    assert "certificates" in refused(await look(etcd, limits={"hold": "PT1H"}))
+    assert "certificates" in refused(await run_checks(etcd, limits={"hold": "PT1H"}))
 
 
-async def test_the_wrong_member_two_failed_members_and_a_recovered_one() -> None:
+async def test_healthy_named_replica_lost_quorum_and_healthy_cluster_are_refused() -> None:
     etcd = ScriptedEtcd()
-    assert "the named replica" in refused(await look(etcd, failed_replica="kube-etcd-2"))
+    assert "the named replica" in refused(await run_checks(etcd, failed_replica="kube-etcd-2"))
     etcd.members[2].answers = False
-    assert "the quorum is lost" in refused(await look(etcd))["exactly one failed member"]
+    assert "the quorum is lost" in refused(await run_checks(etcd))["exactly one failed member"]
     etcd.members[1].answers = etcd.members[2].answers = True
-    checks = await look(etcd)
+    checks = await run_checks(etcd)
     assert "failed: none" in refused(checks)["exactly one failed member"]
     assert checks["exactly one failed member"].way_out == NOTHING_TO_REPLACE
 
@@ -545,23 +547,23 @@ async def test_the_wrong_member_two_failed_members_and_a_recovered_one() -> None
 async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_removes_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Beside a failed member it is no second failure."""
+    """A member without a pod is not counted as a second failed member."""
     monkeypatch.setattr(scripted_etcd, "NAMES", (*NAMES, "kube-etcd-3"))
     etcd = ScriptedEtcd()
     for member in etcd.members:
         member.listed = [10, 11, 12, 13]
-    checks = await look(etcd)
+    checks = await run_checks(etcd)
     assert list(refused(checks)) == ["every member has a pod"]
     assert "member d (kube-etcd-3" in checks["every member has a pod"].evidence
     assert checks["every member has a pod"].way_out.endswith(" member remove d")
 
 
 async def test_an_initial_cluster_that_differs_from_the_member_list_is_refused() -> None:
-    state = looks_at(ScriptedEtcd())
+    state = initial_state(ScriptedEtcd())
     (container,) = state.stateful_set["spec"]["template"]["spec"]["containers"]
     container["args"] = ["--initial-cluster=kube-etcd-0=https://kube-etcd-0:2380"]
     state.stateful_set["metadata"]["namespace"] = state.namespace
-    await carry_out(state)
+    await run_as_activity(state)
     (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
     assert check.name == "--initial-cluster"
     assert f'"value":"--initial-cluster={INITIAL}"' in check.commands[0]

@@ -1,4 +1,4 @@
-"""Whether the new member will be found by the others, and left alone until it is in sync."""
+"""The checks that the survivors can resolve the new member's name, and that no probe restarts it too early."""
 
 from dataclasses import replace
 from typing import Any, cast
@@ -19,7 +19,7 @@ LOCAL = {"httpGet": {"path": "/health?serializable=true", "port": 2381}}
 
 
 class Admin:
-    """An admin cluster with one Service, that the worker may read or not; and the words of a failed question."""
+    """An admin cluster with one Service (unreadable if None), in which every exec fails with the error `said`."""
 
     def __init__(self, service: Object | None, said: str, *, may_patch: bool = False) -> None:
         self._service, self._said, self._may_patch = service, said, may_patch
@@ -34,8 +34,8 @@ class Admin:
         return CommandResult("", self._said, 1)
 
 
-async def look(container: Object, *given: Any, **more: Any) -> dict[str, Check]:
-    """Every check, by its name."""
+async def run_checks(container: Object, *given: Any, **more: Any) -> dict[str, Check]:
+    """Run the checks and return them by name."""
     return {
         check.name: check for check in (await preflight_result(container, *given, **more)).findings.checks
     }
@@ -51,7 +51,7 @@ async def preflight_result(
     may_patch: bool = False,
     labels: Object | None = None,
 ) -> PreflightState:
-    """What the checks leave behind."""
+    """Run the checks and return the resulting state."""
     admin = Admin(service, said, may_patch=may_patch)
     tools = replace(ScriptedEtcd().tools(), cluster=cast(AdminCluster, admin))
     state = PreflightState(tools, ReplacementRequest(user_cluster="user-cluster-1"), Findings())
@@ -77,7 +77,7 @@ async def preflight_result(
         ({"readinessProbe": HEALTH}, {"publishNotReadyAddresses": True}, ""),
     ],
 )
-async def test_a_worker_that_may_lets_the_service_name_the_new_member(
+async def test_service_is_changed_to_publish_unready_pods_if_the_worker_may_patch_it(
     probes: Object, service: Object, changed: str
 ) -> None:
     state = await preflight_result(probes, service, may_patch=True)
@@ -94,10 +94,10 @@ async def test_a_worker_that_may_lets_the_service_name_the_new_member(
         ({}, {}, OK),
     ],
 )
-async def test_a_service_that_hides_pods_that_are_not_ready(
+async def test_service_without_unready_pods_is_refused_if_the_worker_may_not_patch_it(
     container: Object, service: Object, verdict: Verdict
 ) -> None:
-    check = (await look(container, service))["names of new pods"]
+    check = (await run_checks(container, service))["names of new pods"]
     assert check.verdict is verdict
     assert verdict is OK or "kubectl -n user-cluster-1 patch service kube-etcd -p " in check.way_out
 
@@ -110,10 +110,10 @@ async def test_a_service_that_hides_pods_that_are_not_ready(
         ("lookup kube-etcd-1.kube-etcd: no such host", {}, WARN),
     ],
 )
-async def test_without_the_right_to_read_it_the_dns_tells(
+async def test_dns_lookup_is_used_if_the_service_may_not_be_read(
     said: str, pod: Object | None, verdict: Verdict
 ) -> None:
-    found = await look({"readinessProbe": LOCAL}, said=said, pod=pod)
+    found = await run_checks({"readinessProbe": LOCAL}, said=said, pod=pod)
     assert found["names of new pods"].verdict is verdict
 
 
@@ -126,7 +126,7 @@ async def test_without_the_right_to_read_it_the_dns_tells(
         ("https://10.0.0.1:2380", None),
     ],
 )
-def test_the_service_of_a_peer_url(url: str, service: str | None) -> None:
+def test_service_name_is_derived_from_the_peer_url(url: str, service: str | None) -> None:
     assert service_of("kube-etcd-1", [url]) == service
 
 
@@ -145,19 +145,19 @@ def test_which_probe_restarts_a_member_that_is_not_in_sync(probes: Object, fatal
     assert fatal_probe(probes) == fatal
 
 
-async def test_a_probe_is_patient_enough_or_not_for_the_size_of_the_database() -> None:
+async def test_time_that_a_probe_must_allow_grows_with_the_database_size() -> None:
     probe = {**HEALTH, "periodSeconds": 5, "failureThreshold": 12, "initialDelaySeconds": 5}
     assert seconds_of(probe) == 65
-    assert (await look({"livenessProbe": probe}))["probes of new pods"].verdict is OK
-    check = (await look({"livenessProbe": probe}, megabytes=2000))["probes of new pods"]
+    assert (await run_checks({"livenessProbe": probe}))["probes of new pods"].verdict is OK
+    check = (await run_checks({"livenessProbe": probe}, megabytes=2000))["probes of new pods"]
     assert check.verdict is WARN
     assert "livenessProbe (GET :2381/health)" in check.evidence
     assert '"livenessProbe":null' in check.way_out
 
 
 async def test_another_product_is_refused_before_its_startup_probe_can_restart_the_learner() -> None:
-    """vcluster's probe gives it 250 s."""
+    """vcluster's startup probe allows 250 s."""
     probe = {"httpGet": {"path": "/readyz", "port": 2381}, "initialDelaySeconds": 10, "failureThreshold": 24}
     state = {"container": {"startupProbe": probe}, "labels": {"app": "vcluster-etcd"}}
-    assert (await look(**state, megabytes=4000))["probes of new pods"].verdict is OK
-    assert (await look(**state, megabytes=5000))["probes of new pods"].verdict is REFUSE
+    assert (await run_checks(**state, megabytes=4000))["probes of new pods"].verdict is OK
+    assert (await run_checks(**state, megabytes=5000))["probes of new pods"].verdict is REFUSE

@@ -1,4 +1,4 @@
-"""What the new pod and the new member need is checked from the template, before the removal."""
+"""The requirements of the new pod and the new member are checked against the template, before the removal."""
 
 import copy
 
@@ -35,7 +35,7 @@ CRASHED = {
 
 
 class Cluster(ScriptedEtcd):
-    """An admin cluster that admits every pod, in which nothing changes, and whose image has the text `files`."""
+    """An admin cluster that admits every pod and never changes, and in which every exec prints `files`."""
 
     refusal = None
     files = ""
@@ -59,7 +59,7 @@ class Cluster(ScriptedEtcd):
 
 
 def planning(**container):
-    """The state after the checks of etcd: kube-etcd-1 crashes on node-1."""
+    """Return the state after the etcd checks, in which kube-etcd-1 crashes on node-1, and the fake cluster."""
     cluster = Cluster()
     state = PreflightState(
         cluster.tools(), ReplacementRequest(user_cluster="tenant", dry_run=True), Findings()
@@ -128,7 +128,7 @@ async def test_a_taint_refuses_before_the_removal_and_warns_after_it(is_removed)
         ('webhook "x" does not support dry run', Verdict.WARN),
     ],
 )
-async def test_only_a_refusal_of_the_pod_refuses(said, verdict):
+async def test_rejected_dry_run_refuses_and_unsupported_dry_run_warns(said, verdict):
     state, cluster = planning()
     cluster.refusal = Forbidden(403, "Forbidden", said)
     await check_new_pod(state)
@@ -144,7 +144,7 @@ async def test_only_a_refusal_of_the_pod_refuses(said, verdict):
         (0, "Parallel", False, []),
     ],
 )
-async def test_ordered_ready_needs_the_lower_ordinals(unready, policy, has_alarm, verdicts):
+async def test_ordered_ready_requires_ready_pods_at_lower_ordinals(unready, policy, has_alarm, verdicts):
     state, _ = planning()
     state.stateful_set["spec"]["podManagementPolicy"], state.pods[NAMES[unready]]["status"] = policy, {}
     if has_alarm:
@@ -154,7 +154,7 @@ async def test_ordered_ready_needs_the_lower_ordinals(unready, policy, has_alarm
 
 
 @pytest.mark.parametrize(("pods", "verdict"), [(NAMES, Verdict.WARN), (NAMES[1:2], Verdict.REFUSE)])
-async def test_a_finalizer_of_every_pod_is_left_to_its_controller(pods, verdict):
+async def test_finalizer_refuses_unless_every_pod_has_it(pods, verdict):
     state, _ = planning()
     for name in pods:
         state.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
@@ -166,7 +166,7 @@ async def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
     state, _ = planning()
     state.pods[state.replica]["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
     await check_new_pod(state)
-    assert "should have ended" in only(state, Verdict.REFUSE).evidence
+    assert "should have terminated" in only(state, Verdict.REFUSE).evidence
 
 
 @pytest.mark.parametrize("field", ["schedulerName", "nodeName"])
@@ -215,7 +215,7 @@ def test_optional_and_unmounted_sources_are_not_required():
         ({}, {"lastState": {"terminated": {"reason": "StartError"}}}, "node-1"),
     ],
 )
-def test_the_old_pod_does_not_prove_the_image(change, status, node):
+def test_cases_in_which_the_old_pod_does_not_prove_that_the_image_starts(change, status, node):
     state, _ = planning()
     old = state.pods[state.replica]
     old["status"] = {"containerStatuses": [{"name": "etcd", **status}]}
@@ -239,7 +239,7 @@ def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
 
 
 @pytest.mark.parametrize("problem", ["terminating", "lost"])
-async def test_the_advice_for_a_claim_deletes_nothing_unless_the_member_is_removed(problem):
+async def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(problem):
     state, _ = planning()
     if problem == "lost":
         state.claim["status"] = {"phase": "Lost"}
@@ -255,7 +255,7 @@ async def test_the_advice_for_a_claim_deletes_nothing_unless_the_member_is_remov
 
 
 @pytest.mark.parametrize(("name", "verdict"), [(NAMES[1], Verdict.REFUSE), (NAMES[0], Verdict.WARN)])
-async def test_a_name_that_is_listed_twice(name, verdict):
+async def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
     state, _ = planning()
     state.members[2] = state.members[2].model_copy(update={"name": name})
     await check_joining(state)
@@ -274,7 +274,7 @@ async def test_a_name_that_is_listed_twice(name, verdict):
         ({"image": "etcd:v3.5.21"}, "etcd 3.5 cannot join a cluster of version 3.6"),
     ],
 )
-async def test_a_template_with_which_etcd_does_not_join(change, words):
+async def test_template_with_which_etcd_cannot_join_is_refused(change, words):
     state, _ = planning()
     template_of(state)["containers"][0] |= change
     await check_joining(state)
@@ -290,7 +290,7 @@ def bitnami(cluster_state, **container):
 
 
 @pytest.mark.parametrize(
-    ("cluster_state", "scripts", "joins_by_itself", "told_to_set"),
+    ("cluster_state", "scripts", "joins_by_itself", "advised_value"),
     [
         ("new", "", False, None),
         ("new", ACCEPTS_LISTED_MEMBER, False, None),
@@ -301,20 +301,20 @@ def bitnami(cluster_state, **container):
         (None, "", True, "new"),
     ],
 )
-async def test_exactly_one_party_adds_the_member(cluster_state, scripts, joins_by_itself, told_to_set):
+async def test_exactly_one_party_adds_the_member(cluster_state, scripts, joins_by_itself, advised_value):
     state, cluster = bitnami(cluster_state)
     cluster.files = scripts
     assert not refuse_if_others_replace(state, state.stateful_set)
     await check_image_scripts(state)
     assert state.joins_by_itself is joins_by_itself
     assert ("also adds the new one" in state.findings.checks[0].evidence) is not joins_by_itself
-    if told_to_set:
-        assert f'"name":"{STATE}","value":"{told_to_set}"' in only(state, Verdict.REFUSE).commands[0]
+    if advised_value:
+        assert f'"name":"{STATE}","value":"{advised_value}"' in only(state, Verdict.REFUSE).commands[0]
     else:
         assert not_ok(state) == []
 
 
-def test_the_existing_of_an_unfinished_replacement_does_not_hand_the_adding_to_the_image():
+def test_state_existing_from_an_unfinished_run_does_not_mean_that_the_image_adds_the_member():
     state, _ = bitnami("existing")
     state.record = record(target=TARGET)
     refuse_if_others_replace(state, state.stateful_set)

@@ -1,4 +1,4 @@
-"""Whether a replica can leave its volume on a dead node is known before its member is removed."""
+"""The check, before the member is removed, that a replica on a dead node can start elsewhere with a new volume."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def disk(host: str, size: str = "10Gi", **spec: object) -> Object:
 def lost(
     *, provisioner: str, disks: list[Object], template: str = "data", consent: bool = True
 ) -> PreflightState:
-    """A replica whose volume is on a node that is not Ready."""
+    """Return the state for a replica whose volume is on a node that is not Ready."""
     etcd = ScriptedEtcd()
     etcd.objects = {(VOLUME.plural, str(number)): found for number, found in enumerate(disks)}
     etcd.objects[STORAGE_CLASS.plural, "local"] = {"provisioner": provisioner}
@@ -42,7 +42,7 @@ def lost(
     return state
 
 
-async def test_without_consent_the_plan_says_that_the_volume_is_lost() -> None:
+async def test_without_new_volume_the_plan_warns_and_suggests_the_option() -> None:
     state = lost(provisioner="disks.example", disks=[], consent=False)
     await check_new_volume(state, [PLACE])
     (check,) = state.findings.checks
@@ -55,7 +55,7 @@ async def test_without_consent_the_plan_says_that_the_volume_is_lost() -> None:
     ("provisioner", "disks"),
     [("disks.example", []), ("kubernetes.io/no-provisioner", [disk("node-1"), disk("node-3", "10240Mi")])],
 )
-async def test_with_consent_it_is_left(provisioner: str, disks: list[Object]) -> None:
+async def test_with_new_volume_the_old_volume_is_left_behind(provisioner: str, disks: list[Object]) -> None:
     state = lost(provisioner=provisioner, disks=disks)
     await check_new_volume(state, [PLACE])
     assert (state.findings.refused, state.volume_to_leave, state.drains_node) == (False, "pv", False)
@@ -64,7 +64,7 @@ async def test_with_consent_it_is_left(provisioner: str, disks: list[Object]) ->
 @pytest.mark.parametrize(
     "taken", [disk("node-1"), disk("node-3", "9Gi"), disk("node-3", claimRef={"name": CLAIM})]
 )
-async def test_it_is_refused_while_no_other_volume_would_do(taken: Object) -> None:
+async def test_new_volume_is_refused_if_no_free_volume_fits(taken: Object) -> None:
     state = lost(provisioner="kubernetes.io/no-provisioner", disks=[taken])
     await check_new_volume(state, [PLACE])
     assert (
@@ -74,7 +74,7 @@ async def test_it_is_refused_while_no_other_volume_would_do(taken: Object) -> No
     assert (state.findings.refused, state.volume_to_leave) == (True, "")
 
 
-async def test_it_is_refused_if_the_replica_could_not_start_again() -> None:
+async def test_new_volume_is_refused_without_another_node_or_a_claim_template() -> None:
     state = lost(provisioner="disks.example", disks=[])
     await check_new_volume(state, [])
     assert "no other node can take the pod" in state.findings.checks[0].evidence
@@ -83,8 +83,8 @@ async def test_it_is_refused_if_the_replica_could_not_start_again() -> None:
     assert "has no template" in state.findings.checks[0].evidence
 
 
-async def test_an_interrupted_run_that_was_leaving_the_volume_is_finished_without_new_consent() -> None:
-    """It may have deleted the claim already; another claim of that name is not the one that it meant."""
+async def test_interrupted_new_volume_run_resumes_without_the_option() -> None:
+    """The run may have deleted the claim already, so a claim with the same name and another UID is kept."""
     state = lost(provisioner="disks.example", disks=[], consent=False)
     target = TARGET.model_copy(update={"volume_to_leave": "pv", "claim_uid": "old"})
     state.record = record(Phase.CLEANING, target=target)

@@ -1,4 +1,4 @@
-"""A node that is not Ready is a warning with its signs of life; a volume that can move is told from one that cannot."""
+"""The checks of the failed pod's node, and of the other nodes on which the pod and its volume could be used."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -33,8 +33,10 @@ def node(name: str, *, ready: bool = True) -> Object:
     }
 
 
-def looks_at(*, ready: bool = True, affinity: Object | None = None) -> tuple[PreflightState, ScriptedEtcd]:
-    """The failed pod on node-2, whose volume has this node affinity."""
+def initial_state(
+    *, ready: bool = True, affinity: Object | None = None
+) -> tuple[PreflightState, ScriptedEtcd]:
+    """Return the state for a failed pod on node-2 whose volume has this node affinity, and the fake cluster."""
     etcd = ScriptedEtcd()
     state = PreflightState(etcd.tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings())
     state.replica, state.node = "kube-etcd-1", node("node-2", ready=ready)
@@ -54,8 +56,8 @@ def only(state: PreflightState) -> Check:
     return check
 
 
-async def test_a_node_that_is_not_ready_is_a_warning_with_its_signs_of_life() -> None:
-    state, _ = looks_at(ready=False)
+async def test_unready_node_is_a_warning_with_its_lease_taints_and_condition() -> None:
+    state, _ = initial_state(ready=False)
     await check_readiness(state)
     check = only(state)
     assert check.verdict is Verdict.WARN
@@ -65,50 +67,52 @@ async def test_a_node_that_is_not_ready_is_a_warning_with_its_signs_of_life() ->
     assert (state.node_ready, state.node_lease) == (False, RENEWED)
 
 
-async def test_a_node_that_is_ready_has_no_lease_among_the_pins() -> None:
-    """It moves every ten seconds: an approval would never find the plan that it was given for."""
-    state, _ = looks_at()
+async def test_lease_of_a_ready_node_is_not_stored_in_the_target() -> None:
+    """The Lease changes every ten seconds, so an approved plan would never match the current plan."""
+    state, _ = initial_state()
     await check_readiness(state)
     assert only(state).verdict is Verdict.OK
     assert (state.node_ready, state.node_lease) == (True, "")
 
 
-async def test_a_node_without_a_lease() -> None:
-    state, etcd = looks_at(ready=False)
+async def test_missing_lease_is_reported() -> None:
+    state, etcd = initial_state(ready=False)
     del etcd.objects[LEASE.plural, "node-2"]
     await check_readiness(state)
     assert "without a lease" in only(state).evidence
 
 
 @pytest.mark.parametrize("host", ["node-1", "node-2"])
-async def test_a_volume_that_is_tied_to_a_node(host: str) -> None:
+async def test_volume_can_move_only_if_its_affinity_matches_another_node(host: str) -> None:
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": [host]}
-    state, _ = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    state, _ = initial_state(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
     await look_elsewhere(state)
     elsewhere = host == "node-1"
     assert state.volume_can_move is elsewhere
     assert only(state).verdict is (Verdict.REFUSE if elsewhere else Verdict.OK)
 
 
-async def test_a_volume_that_is_tied_to_none_and_an_anti_affinity_that_is_soft() -> None:
-    state, _ = looks_at()
+async def test_cordon_is_advised_if_the_pod_could_start_on_another_node() -> None:
+    state, _ = initial_state()
     await look_elsewhere(state)
     assert state.volume_can_move
-    assert "it could start on node-1; its anti-affinity is only a preference" in only(state).evidence
+    assert (
+        "the pod could start on node-1; the pod's anti-affinity is only a preference" in only(state).evidence
+    )
     assert "kubectl cordon node-1" in only(state).way_out
 
 
-async def test_a_dead_node_whose_pod_can_start_elsewhere_is_for_a_person_to_confirm() -> None:
-    state, _ = looks_at(ready=False)
+async def test_possible_start_elsewhere_is_only_a_warning_if_the_node_is_dead() -> None:
+    state, _ = initial_state(ready=False)
     state.node_ready = False
     await look_elsewhere(state)
     assert only(state).verdict is Verdict.WARN
 
 
-async def test_a_reason_is_told_once_for_hundreds_of_nodes() -> None:
+async def test_reason_is_reported_once_for_hundreds_of_nodes() -> None:
     """The plan goes into the history of every replacement."""
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
-    state, etcd = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    state, etcd = initial_state(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
     etcd.objects |= {(NODE.plural, f"other-{n}"): node(f"other-{n}") for n in range(300)}
     await look_elsewhere(state)
     assert (
@@ -118,10 +122,10 @@ async def test_a_reason_is_told_once_for_hundreds_of_nodes() -> None:
 
 
 @pytest.mark.parametrize("holder", ["replace-etcd/cordon.user-cluster-2", "somebody"])
-async def test_a_node_that_another_replacement_has_cordoned_will_take_the_replica(holder: str) -> None:
-    """After the death of a node, many replicas look for a place at once."""
+async def test_node_cordoned_by_another_replacement_is_a_candidate(holder: str) -> None:
+    """After a node has died, many replicas need a new node at the same time."""
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
-    state, etcd = looks_at(
+    state, etcd = initial_state(
         ready=False, affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
     )
     state.request = state.request.model_copy(update={"new_volume": True})
@@ -135,9 +139,9 @@ async def test_a_node_that_another_replacement_has_cordoned_will_take_the_replic
     assert state.volume_to_leave == ("" if holder == "somebody" else "pv")
 
 
-async def test_the_record_of_another_replica_does_not_tell_the_node() -> None:
+async def test_node_is_not_taken_from_the_record_of_another_replica() -> None:
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-9"]}
-    state, _ = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    state, _ = initial_state(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
     state.replica = "kube-etcd-0"
     state.pods = {state.replica: {"metadata": {"uid": "uid-0"}, "spec": {}}}
     state.claim = {"metadata": {"name": "data-kube-etcd-0"}, "spec": {"volumeName": "pv"}}
@@ -147,10 +151,10 @@ async def test_the_record_of_another_replica_does_not_tell_the_node() -> None:
 
 
 @pytest.mark.parametrize("consent", [True, False])
-async def test_a_deleted_node_is_not_waited_for(consent: bool) -> None:
-    """Its pod is gone as well: only the volume still tells where it was."""
+async def test_deleted_node_is_refused_unless_a_new_volume_is_requested(consent: bool) -> None:
+    """The node's pod is gone as well, so only the volume's affinity identifies the node."""
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
-    state, etcd = looks_at(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
+    state, etcd = initial_state(affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}})
     del etcd.objects[NODE.plural, "node-2"]
     state.node, state.record = {}, None
     state.request = state.request.model_copy(update={"new_volume": consent})
@@ -168,10 +172,10 @@ async def test_a_deleted_node_is_not_waited_for(consent: bool) -> None:
 
 
 @pytest.mark.parametrize("ready", [True, False])
-async def test_a_pod_that_was_deleted_by_force_is_on_the_dead_node_of_its_volume(ready: bool) -> None:
-    """The next one cannot be scheduled; on a Ready node, something else is in its way."""
+async def test_node_of_a_force_deleted_pod_is_the_dead_node_of_its_volume(ready: bool) -> None:
+    """The recreated pod is unschedulable. If the volume's node is Ready, that has another cause, and is refused."""
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
-    state, _ = looks_at(
+    state, _ = initial_state(
         ready=ready, affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
     )
     state.node, state.record = {}, None

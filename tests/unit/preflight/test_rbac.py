@@ -1,4 +1,4 @@
-"""What the preflight asks for is what rbac.yaml grants."""
+"""The permissions that the preflight checks are exactly those that rbac.yaml grants."""
 
 import pytest
 
@@ -27,13 +27,13 @@ def all_rights(*, whole_node: bool) -> list[Right]:
 
 
 @pytest.mark.parametrize("whole_node", [True, False])
-def test_what_is_granted_is_what_is_asked_for(whole_node: bool) -> None:
+def test_granted_permissions_equal_the_checked_permissions(whole_node: bool) -> None:
     granted = [right for role in roles(whole_node=whole_node) for right in rights_of(role)]
     assert len(granted) == len(set(granted)), "a right is granted twice"
     assert set(granted) == set(all_rights(whole_node=whole_node))
 
 
-def test_without_a_drain_of_nodes_there_is_no_right_on_pods_elsewhere() -> None:
+def test_without_node_drain_pod_permissions_are_limited_to_the_user_cluster() -> None:
     granted = [right for role in roles(whole_node=False) for right in rights_of(role)]
     assert {right.namespace for right in granted if right.resource == "pods"} == {USER_CLUSTER}
 

@@ -1,4 +1,4 @@
-"""A survivor's last start is that of etcd's own container, whatever its name."""
+"""The warning about survivors whose etcd container started recently."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -10,7 +10,7 @@ from tests.support.scripted_etcd import ScriptedEtcd
 
 
 def started(minutes_ago: float = 0.0, **restarts: int) -> PreflightState:
-    """Survivors whose containers have started then, each after so many restarts."""
+    """Return a state whose survivors started `minutes_ago`, with the given restart count for each pod."""
     since = (datetime.now(UTC) - timedelta(minutes=minutes_ago)).isoformat()
     request = ReplacementRequest(user_cluster="user-cluster-1")
     state = PreflightState(ScriptedEtcd().tools(), request, Findings(), container="etcd")
@@ -22,8 +22,8 @@ def started(minutes_ago: float = 0.0, **restarts: int) -> PreflightState:
     return state
 
 
-def test_the_container_is_the_one_that_was_found_in_the_template() -> None:
-    """The settings name another one, as where a vendor calls it differently."""
+def test_start_time_is_read_from_the_container_found_in_the_template() -> None:
+    """The settings name a different container, as happens with other products."""
     state = started(minutes_ago=120, kube_etcd_0=1)
     check_starts(state)
     (check,) = state.findings.checks

@@ -1,4 +1,4 @@
-"""Everything that can have moved, asked once more: each move is noticed, with every other one beside it."""
+"""The recheck before the eviction and the removal detects each deviation from the plan, and reports all of them."""
 
 import re
 from collections import Counter
@@ -17,8 +17,8 @@ from tests.support.scripted_etcd import ScriptedEtcd
 
 
 @pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hashes that cannot be compared need not be compared again and again."""
+def no_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Remove the pause between attempts to compare hashes."""
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
 
 
@@ -28,15 +28,15 @@ async def recheck(etcd: ScriptedEtcd, moment: Moment = Moment.REMOVAL, **target:
 
 
 @pytest.mark.parametrize("moment", Moment)
-async def test_a_world_that_holds_still(moment: Moment) -> None:
+async def test_unchanged_cluster_passes(moment: Moment) -> None:
     etcd = still()
     etcd.objects[POD.plural, "kube-etcd-1"] = _pod("kube-etcd-1", "uid-of-the-successor", TARGET.claim)
     etcd.objects[POD.plural, "etcd-utility-1"] = _pod("etcd-utility-1", "uid-u", TARGET.claim)
     await recheck(etcd, moment)
 
 
-async def test_a_recheck_costs_the_survivors_no_more_than_this() -> None:
-    """An exec takes its CPU from a member that serves, and the removal waits for it."""
+async def test_recheck_runs_exactly_these_etcdctl_commands() -> None:
+    """Each exec takes CPU from a serving member, and delays the removal."""
     etcd = still()
     await recheck(etcd)
     assert Counter(asked.partition(" ")[2] for asked in etcd.asked) == {
@@ -47,7 +47,7 @@ async def test_a_recheck_costs_the_survivors_no_more_than_this() -> None:
     }
 
 
-async def test_an_alarm_of_the_failed_member_is_no_move() -> None:
+async def test_alarm_of_the_failed_member_passes() -> None:
     etcd = still()
     etcd.alarms = [{"memberID": 11, "alarm": 1}]
     await recheck(etcd)
@@ -73,7 +73,7 @@ def other_claim(etcd: ScriptedEtcd) -> None:
     of(etcd, CLAIM.plural, TARGET.claim)["metadata"]["uid"] = "another"
 
 
-def claim_going(etcd: ScriptedEtcd) -> None:
+def claim_terminating(etcd: ScriptedEtcd) -> None:
     of(etcd, CLAIM.plural, TARGET.claim)["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
 
@@ -93,11 +93,11 @@ def restarted(etcd: ScriptedEtcd) -> None:
     of(etcd, POD.plural, "kube-etcd-2")["metadata"]["uid"] = "another"
 
 
-def going(etcd: ScriptedEtcd) -> None:
+def survivor_terminating(etcd: ScriptedEtcd) -> None:
     of(etcd, POD.plural, "kube-etcd-2")["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
 
-def stranger(etcd: ScriptedEtcd) -> None:
+def other_pod_on_claim(etcd: ScriptedEtcd) -> None:
     etcd.objects[POD.plural, "debug"] = _pod("debug", "uid-d", TARGET.claim)
 
 
@@ -115,7 +115,7 @@ def other_member(etcd: ScriptedEtcd) -> None:
     etcd.members[2].number = 1
 
 
-def each_other(etcd: ScriptedEtcd) -> None:
+def swapped_members(etcd: ScriptedEtcd) -> None:
     etcd.members[0].number, etcd.members[2].number = 2, 0
 
 
@@ -131,40 +131,40 @@ def alarm(etcd: ScriptedEtcd) -> None:
     etcd.alarms = [{"memberID": 12, "alarm": 1}]
 
 
-MOVES = [
+PERMANENT_CHANGES = [
     (stop, "bad firmware"),
     (strategy, "reverted the edit"),
     (other_stateful_set, "StatefulSet of user-cluster-1 was deleted or re-created"),
-    (other_claim, "claim data-kube-etcd-1 is not the one"),
-    (claim_going, "is being deleted"),
-    (other_node, "node node-2 is not the one"),
+    (other_claim, "claim data-kube-etcd-1 was deleted or re-created"),
+    (claim_terminating, "is being deleted"),
+    (other_node, "node node-2 was deleted or re-created"),
     (uncordoned, "somebody uncordoned node-2"),
     (scheduled, "kube-etcd-1 was scheduled to node-2"),
     (restarted, "survivor kube-etcd-2 was restarted"),
-    (going, "survivor kube-etcd-2 is being deleted"),
-    (stranger, "pod debug uses data-kube-etcd-1"),
-    (member_added, r"the members beside b are \['a'\]"),
+    (survivor_terminating, "survivor kube-etcd-2 is being deleted"),
+    (other_pod_on_claim, "pod debug uses data-kube-etcd-1"),
+    (member_added, r"the members other than b are \['a'\]"),
     (learner, "member c is a learner"),
     (other_member, "survivor kube-etcd-2 is member b, not c"),
-    (each_other, "survivor kube-etcd-0 is member c, not a"),
+    (swapped_members, "survivor kube-etcd-0 is member c, not a"),
     (other_cluster, "different clusters"),
     (other_hash, "hashkv differs"),
     (alarm, "NOSPACE of c"),
 ]
 
 
-@pytest.mark.parametrize(("move", "said"), MOVES)
-async def test_what_will_not_pass_by_itself_has_moved(
-    move: Callable[[ScriptedEtcd], None], said: str
+@pytest.mark.parametrize(("change", "said"), PERMANENT_CHANGES)
+async def test_permanent_change_fails_the_precondition(
+    change: Callable[[ScriptedEtcd], None], said: str
 ) -> None:
     etcd = still()
-    move(etcd)
+    change(etcd)
     with pytest.raises(PreconditionFailed, match=said) as caught:
         await recheck(etcd)
     assert str(caught.value).startswith("before the removal: ")
 
 
-def node_away(etcd: ScriptedEtcd) -> None:
+def node_not_ready(etcd: ScriptedEtcd) -> None:
     of(etcd, NODE.plural, TARGET.node)["status"] = {}
 
 
@@ -197,10 +197,10 @@ def compacted(etcd: ScriptedEtcd) -> None:
 
 
 @pytest.mark.parametrize(
-    ("move", "said"),
+    ("change", "said"),
     [
         (compacted, "could not be compared at one revision"),
-        (node_away, "node node-2 is not Ready any more"),
+        (node_not_ready, "node node-2 is not Ready any more"),
         (election, "follow nobody"),
         (disagreement, "follow a, c"),
         (led_by_the_failed_one, "follow b"),
@@ -209,14 +209,14 @@ def compacted(etcd: ScriptedEtcd) -> None:
         (other_list, "do not agree"),
     ],
 )
-async def test_what_may_pass_is_asked_again(move: Callable[[ScriptedEtcd], None], said: str) -> None:
+async def test_temporary_change_is_retried(change: Callable[[ScriptedEtcd], None], said: str) -> None:
     etcd = still()
-    move(etcd)
+    change(etcd)
     with pytest.raises(NotYet, match=said):
         await recheck(etcd)
 
 
-async def test_of_a_silent_survivor_no_hash_is_asked_for() -> None:
+async def test_hashes_are_not_read_while_a_survivor_does_not_answer() -> None:
     etcd = still()
     silent(etcd)
     with pytest.raises(NotYet, match="survivor kube-etcd-2 does not answer"):
@@ -224,7 +224,7 @@ async def test_of_a_silent_survivor_no_hash_is_asked_for() -> None:
     assert not [asked for asked in etcd.asked if "hashkv" in asked]
 
 
-async def test_a_survivor_whose_exec_is_refused_has_not_lost_the_quorum(
+async def test_refused_exec_is_not_reported_as_a_lost_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def refuse(*_: Any, **__: Any) -> CommandResult:
@@ -236,17 +236,17 @@ async def test_a_survivor_whose_exec_is_refused_has_not_lost_the_quorum(
     assert "quorum" not in str(caught.value)
 
 
-async def test_every_reason_is_given_and_what_moved_counts_more() -> None:
+async def test_all_permanent_changes_are_reported_and_take_precedence_over_temporary_changes() -> None:
     etcd = still()
-    for move in (stop, stranger, alarm, election):
-        move(etcd)
+    for change in (stop, other_pod_on_claim, alarm, election):
+        change(etcd)
     with pytest.raises(PreconditionFailed) as caught:
         await recheck(etcd, Moment.EVICTION)
     assert len(re.findall("; ", str(caught.value))) == 2
     assert str(caught.value).startswith("before the eviction: ")
 
 
-async def test_what_is_removed_already_is_finished_whoever_stops_the_fleet() -> None:
+async def test_fleet_stop_is_ignored_once_the_member_is_removed() -> None:
     etcd = still()
     stop(etcd)
     await recheck(etcd, Moment.EVICTION, is_removed=True)
@@ -260,13 +260,13 @@ async def test_the_member_to_remove_may_be_a_learner() -> None:
     await recheck(etcd)
 
 
-async def test_a_node_that_was_not_ready_before_need_not_be() -> None:
+async def test_node_that_was_not_ready_in_the_plan_may_stay_not_ready() -> None:
     etcd = still()
-    node_away(etcd)
+    node_not_ready(etcd)
     await recheck(etcd, node_ready=False)
 
 
-async def test_a_right_that_is_missing_will_not_pass(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_permission_fails_the_precondition(monkeypatch: pytest.MonkeyPatch) -> None:
     etcd = still()
 
     async def forbidden(*_: Any) -> Object:

@@ -1,4 +1,4 @@
-"""What changes between the plan and the removal, and would keep the new pod from starting, stops the removal."""
+"""A change after the plan that would keep the new pod from starting stops the removal."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What makes the preflight look once more instead of refusing: answers that say nothing of the cluster."""
+"""The preflight is retried, instead of refusing, after temporary errors that say nothing about the cluster."""
 
 from types import SimpleNamespace
 from typing import Any, cast
@@ -33,12 +33,12 @@ from replace_etcd.preflight.state import is_transient
     ],
     ids=str,
 )
-def test_it_looks_again_as_long_as_it_is_patient(error: ReplacementError, passes: bool) -> None:
+def test_temporary_error_is_retried_while_attempts_remain(error: ReplacementError, passes: bool) -> None:
     for patient in (True, False):
-        looks = cast("Any", SimpleNamespace(patient=patient))
-        assert is_transient(looks, error) is (passes and patient)
+        state = cast("Any", SimpleNamespace(patient=patient))
+        assert is_transient(state, error) is (passes and patient)
 
 
-def test_a_command_whose_connection_ends_without_a_word_was_cut_off() -> None:
+def test_exec_that_closes_without_an_exit_status_is_a_lost_connection() -> None:
     with pytest.raises(ConnectionLost, match="before the command's exit status"):
         command_result("etcdctl", bytearray(), bytearray())

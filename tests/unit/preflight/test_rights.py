@@ -1,4 +1,4 @@
-"""Each right is asked for; not each by a connection of its own."""
+"""The permission check covers every permission with few requests and few connections."""
 
 import asyncio
 from types import SimpleNamespace
@@ -7,7 +7,7 @@ from typing import Any
 from replace_etcd.preflight.credentials.rights import CONNECTIONS, EVERYWHERE, Right, missing_rights
 
 
-async def test_the_questions_share_a_few_connections() -> None:
+async def test_access_reviews_share_a_few_connections() -> None:
     at_once, most = 0, 0
 
     async def permitted(verb: str, *_: Any, **__: Any) -> bool:
@@ -27,7 +27,7 @@ async def test_the_questions_share_a_few_connections() -> None:
     assert most == CONNECTIONS
 
 
-async def test_what_the_rules_grant_is_not_asked_again() -> None:
+async def test_permissions_granted_by_the_rules_need_no_access_review() -> None:
     asked = []
 
     async def permitted(verb: str, _: str, resource: str, *__: Any, **___: Any) -> bool:

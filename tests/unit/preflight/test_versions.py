@@ -26,11 +26,11 @@ async def refused(kubernetes: str, owner: dict[str, Any] | None) -> list[str]:
 
 @pytest.mark.parametrize("kubernetes", ["v1.22.0", "v1.27.4-gke.1600", "v2.0.0", "unknown"])
 @pytest.mark.parametrize("release", ["1.31.200-gke.58", "1.16.0", None])
-async def test_versions_that_work(kubernetes: str, release: str | None) -> None:
+async def test_supported_and_unknown_versions_add_no_check(kubernetes: str, release: str | None) -> None:
     assert await refused(kubernetes, {"spec": {"gkeOnPremVersion": release}}) == []
 
 
-async def test_versions_that_do_not() -> None:
+async def test_unsupported_versions_are_refused() -> None:
     assert await refused("v1.21.14-gke.2", {"spec": {"gkeOnPremVersion": "1.32.0-gke.9"}}) == [
         "the admin cluster has v1.21.14-gke.2, and evictions by policy/v1 need 1.22 or newer",
         "the user cluster has release 1.32.0-gke.9, and kubeception ended with 1.31",

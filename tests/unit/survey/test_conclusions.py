@@ -1,4 +1,4 @@
-"""What a survey says of an etcd, from what Kubernetes knows of its pods and nodes."""
+"""The survey's result for an etcd cluster, derived from the state of its pods and nodes."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from replace_etcd.survey.conclusions import (
     by_danger,
     can_be_asked,
     cut,
+    forecast_replacement,
     is_asked_for,
     member_of,
-    what_a_replacement_says,
     with_other_revision,
 )
 
@@ -24,7 +24,7 @@ CRASHED = {"waiting": {"reason": "CrashLoopBackOff"}}
 
 
 def pod(ready: str = "False", *, node: str = "a", state: Any = None, **metadata: Any) -> Any:
-    """As the API server sends it."""
+    """Return a pod in the format that the API server sends."""
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": "2026-01-02T03:04:05Z"}
     status = {"conditions": [condition], "containerStatuses": [{"name": "etcd", "state": state or RUNNING}]}
     return {"metadata": metadata, "spec": {"nodeName": node}, "status": status}
@@ -34,7 +34,7 @@ def etcd(namespace: str, *health: Health, **more: Any) -> SurveyedEtcd:
     members = [
         SurveyedMember(pod=f"kube-etcd-{n}", health=each, node=f"node-{n}") for n, each in enumerate(health)
     ]
-    replacement, why = what_a_replacement_says(members, "", [])
+    replacement, why = forecast_replacement(members, "", [])
     return SurveyedEtcd(
         namespace=namespace, name="kube-etcd", members=members, replacement=replacement, why=why, **more
     )
@@ -51,14 +51,16 @@ def etcd(namespace: str, *health: Health, **more: Any) -> SurveyedEtcd:
         (pod("True", deletionTimestamp="2026-01-02T03:04:05Z"), FAILED, "its pod is being deleted", True),
     ],
 )
-def test_kubernetes_says_why_a_member_has_failed(found: Any, health: Health, why: str, asked: bool) -> None:
+def test_member_health_is_derived_from_its_pod_and_node(
+    found: Any, health: Health, why: str, asked: bool
+) -> None:
     read, nodes = _read_pod(found, "etcd"), {"a": True, "dead": False}
     member = member_of("kube-etcd-0", read, nodes)
     assert (member.health, member.why) == (health, why)
     assert can_be_asked(read, nodes) == asked
 
 
-def test_a_pod_without_a_node_says_why() -> None:
+def test_reason_is_given_for_an_unscheduled_or_missing_pod() -> None:
     found = pod(node="")
     found["status"] = {
         "conditions": [{"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}]
@@ -84,21 +86,27 @@ def test_a_pod_without_a_node_says_why() -> None:
         ),
         ([READY, UNKNOWN, READY], "", [], Replacement.UNCLEAR, "health of 1 of 3 members is not known"),
         ([FAILED, FAILED, READY], "", [], Replacement.RESTORE, "2 of 3 members have failed"),
-        ([FAILED, FAILED, READY, READY, READY], "", [], Replacement.REFUSED, "bring back all but one first"),
+        (
+            [FAILED, FAILED, READY, READY, READY],
+            "",
+            [],
+            Replacement.REFUSED,
+            "recover all but one of them first",
+        ),
         ([], "it has 0 members", [], Replacement.NOT_NEEDED, "scaled to 0"),
         ([FAILED], "it has 1 member", [], Replacement.RESTORE, "1 are needed for a quorum"),
     ],
 )
-def test_what_a_replacement_says(
+def test_replacement_forecast_follows_from_the_members_health(
     health: list[Health], why_not: str, restarting: list[str], answer: Replacement, words: str
 ) -> None:
     members = [SurveyedMember(pod="p", health=each) for each in health]
-    said, why = what_a_replacement_says(members, why_not, restarting)
+    said, why = forecast_replacement(members, why_not, restarting)
     assert said is answer
     assert words in why
 
 
-def test_a_rollout_is_seen_by_ready_pods_with_another_revision() -> None:
+def test_rollout_is_detected_from_ready_pods_with_another_revision() -> None:
     made: Any = {"status": {"updateRevision": "new"}, "spec": {"updateStrategy": {"type": "RollingUpdate"}}}
     old = _read_pod(pod("True", labels={"controller-revision-hash": "old"}), "etcd")
     new = _read_pod(pod("True", labels={"controller-revision-hash": "new"}), "etcd")
@@ -108,7 +116,7 @@ def test_a_rollout_is_seen_by_ready_pods_with_another_revision() -> None:
     assert with_other_revision(made, pods) == []
 
 
-def test_filters() -> None:
+def test_failed_and_node_filters_select_clusters() -> None:
     healthy, failed = etcd("a", READY, READY, READY), etcd("b", READY, FAILED, READY)
     for filters, wanted in [
         ({}, ["a", "b"]),
@@ -122,7 +130,7 @@ def test_filters() -> None:
         assert [one.namespace for one in (healthy, failed) if is_asked_for(one, request)] == wanted
 
 
-def test_the_most_endangered_come_first_and_stay_when_the_result_is_cut() -> None:
+def test_most_endangered_clusters_come_first_and_survive_truncation() -> None:
     etcds = [
         etcd("healthy", READY, READY, READY),
         etcd("one-of-five", FAILED, READY, READY, READY, READY),

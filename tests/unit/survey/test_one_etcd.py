@@ -1,4 +1,4 @@
-"""`doctor` tells how the members are, by the reading on which a replacement decides, and never refuses for it."""
+"""`doctor` reports the members' health from the same evidence as the preflight, and only warns about failures."""
 
 from __future__ import annotations
 
