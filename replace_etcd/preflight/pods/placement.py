@@ -84,7 +84,7 @@ async def look_elsewhere(state: PreflightState) -> None:
     obstacles_by_node = {
         node["metadata"]["name"]: obstacles(pod, node, volume, repelling) for node in elsewhere
     }
-    _report_other_nodes(state, obstacles_by_node, soft=soft_anti_affinity(pod))
+    _report(state, obstacles_by_node, soft=soft_anti_affinity(pod))
     if volume is not None and not state.volume_can_move and not state.node_ready:
         await check_new_volume(state, await other_fitting_nodes(state))
 
@@ -119,9 +119,7 @@ def _others(state: PreflightState, pods: list[Object]) -> list[Object]:
     return [other for other in pods if other["metadata"]["name"] != state.replica]
 
 
-def _report_other_nodes(
-    state: PreflightState, obstacles_by_node: dict[str, list[str]], *, soft: bool
-) -> None:
+def _report(state: PreflightState, obstacles_by_node: dict[str, list[str]], *, soft: bool) -> None:
     own = state.node["metadata"]["name"]
     free = [name for name, reasons in obstacles_by_node.items() if not reasons]
     hint = "; the pod's anti-affinity is only a preference" if soft else ""

@@ -84,4 +84,4 @@ async def test_certificates_that_even_the_utility_pod_cannot_read_are_named() ->
     refused = "cat: can't open '/c/etcd.crt': Permission denied"
     for output in ("", certificate(2)):
         assert refused in await UtilityPod(output, refused).check()
-    assert "none in /c/etcd.crt" in await UtilityPod("").check()
+    assert "no certificate in /c/etcd.crt" in await UtilityPod("").check()
