@@ -1,7 +1,7 @@
 """A replacement that a released worker has begun can be continued by this code.
 
 Each history is replayed in Temporal's sandbox, which also rejects calls that are not deterministic. The activities are
-ordered with at least the fields that they were ordered with, and the workflow ends as it did.
+scheduled with at least the fields that they had, and the workflow ends as it did.
 """
 
 import copy
@@ -52,7 +52,7 @@ LATER_FEATURES = {
 
 
 class Replay(Interceptor):
-    """Notes the activities that a replay orders, and how it ends."""
+    """Notes the activities that a replay schedules, and how it ends."""
 
     def begin(self):
         self.inputs, self.task_queue, self.end, self.in_sandbox = [], "", None, False
@@ -118,14 +118,14 @@ async def replayed(histories, codec):
             yield result.history, result.replay_failure, replay
 
 
-def changed_orders(history, replay, codec):
+def changed_inputs(history, replay, codec):
     """What a released activity would miss, and errors that are retried now and were not."""
     (started,) = attributes(history, "workflow_execution_started")
     for released in attributes(history, "activity_task_scheduled"):
         name, now = released.activity_type.name, replay.inputs[int(released.activity_id) - 1]
         queue = released.task_queue.name.removeprefix(started.task_queue.name)
         if (now.task_queue or replay.task_queue).removeprefix(replay.task_queue) != queue:
-            yield f"{name} is ordered on {now.task_queue}"
+            yield f"{name} is scheduled on {now.task_queue}"
         yield from changes(needed(name, decoded(released.input, codec)), encoded(now.args), name)
         final = now.retry_policy.non_retryable_error_types if now.retry_policy else None
         for error in set(released.retry_policy.non_retryable_error_types) - set(final or []):
@@ -187,7 +187,7 @@ def test_there_is_a_history_of_every_released_patch_id(histories, release):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-async def test_each_history_replays_in_the_sandbox_with_the_same_orders_and_end(histories, release, codec):
+async def test_each_history_replays_in_the_sandbox_with_the_same_inputs_and_result(histories, release, codec):
     names, wrong = [*histories[release]], {}
     async for history, error, replay in replayed(histories[release].values(), codec):
         name = names.pop(0)
@@ -195,7 +195,7 @@ async def test_each_history_replays_in_the_sandbox_with_the_same_orders_and_end(
             wrong[name] = [error]
         elif not replay.in_sandbox:
             wrong[name] = ["the workflow did not run in the sandbox"]
-        elif found := [*changed_orders(history, replay, codec), *changed_end(history, replay, codec)]:
+        elif found := [*changed_inputs(history, replay, codec), *changed_end(history, replay, codec)]:
             wrong[name] = found
     assert (wrong, names) == ({}, [])
 
@@ -218,6 +218,6 @@ async def test_each_change_is_named(histories, codec):
     async for _, error, replay in replayed([other], codec):
         assert error is None
         assert [line.rpartition(" ")[2] for line in changed_end(other, replay, codec)] == ["Reverted"]
-        assert f"{input.activity_type.name} is retried after Changed" in changed_orders(other, replay, codec)
+        assert f"{input.activity_type.name} is retried after Changed" in changed_inputs(other, replay, codec)
         replay.inputs[0].args = [{}]
-        assert [line for line in changed_orders(other, replay, codec) if line.endswith("is missing")]
+        assert [line for line in changed_inputs(other, replay, codec) if line.endswith("is missing")]

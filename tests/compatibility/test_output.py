@@ -77,7 +77,7 @@ def test_doctor_has_the_fields_that_it_had():
     assert [*changes(released, now, "doctor", values=True)] == []
 
 
-def test_a_start_that_nobody_follows_has_the_fields_that_it_had(capsys):
+def test_start_without_watch_has_its_released_fields(capsys):
     released = {
         "workflow_id": "replace-etcd.uc-ended",
         "run_id": "01a29d29-2a84-7605-9f3b-6d53967d738a",

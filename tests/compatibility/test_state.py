@@ -88,7 +88,7 @@ class Preflights:
         return dict(zip(user_clusters, found, strict=True))
 
 
-async def test_each_record_says_what_it_said(stored, interrupted):
+async def test_each_record_keeps_its_values(stored, interrupted):
     found = json.loads(stored["admin_cluster.json"])["objects"]
     records = [each["object"]["data"] for each in found if each["resource"][1] == "configmaps"]
     assert len(records) == len(interrupted)
@@ -130,7 +130,7 @@ async def results(system):
 
 
 @pytest.mark.needs("minutes")
-async def test_a_finished_one_leaves_what_one_leaves_that_was_never_interrupted(system, results):
+async def test_resumed_replacement_ends_in_the_same_state_as_an_uninterrupted_one(system, results):
     assert {result["outcome"] for result in results.values()} == {"replaced"}
     for name in results:
         assert await objects_of(system, name) == await objects_of(system, "uc-ended")
@@ -161,7 +161,7 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(system, re
 
 
 @pytest.mark.needs("time")
-async def test_every_other_one_is_finished_as_well(system, results, interrupted):
+async def test_replacement_interrupted_in_any_other_phase_is_finished(system, results, interrupted):
     others = await finish(system, interrupted - results.keys())
     assert {name: result["outcome"] for name, result in others.items()} == dict.fromkeys(others, "replaced")
     for name in others:

@@ -1,4 +1,4 @@
-"""What happens when a step fails for good, or somebody stops the replacement."""
+"""Rollbacks: after a step has failed without a retry, and after somebody has stopped the replacement."""
 
 import asyncio
 
@@ -47,7 +47,7 @@ def undone_after(step: str) -> list[str]:
 @pytest.mark.parametrize(
     "failing", some_of(MAKE_ROOM[1:], "claim_replacement_record", "join_existing_on_delete", "take_snapshot")
 )
-async def test_a_step_that_fails_before_the_removal_undoes_what_was_begun(
+async def test_failure_before_the_removal_rolls_back_every_change(
     scripted: ScriptedWorker, failing: str
 ) -> None:
     scripted.script.fail(failing)
@@ -85,7 +85,7 @@ async def test_a_removal_that_took_effect_uncordons_the_node(scripted: ScriptedW
     assert scripted.script.calls[-7:] == ["settle_removal", *RESTED]
 
 
-async def test_a_removal_of_which_the_record_knows_nothing_is_rolled_back(scripted: ScriptedWorker) -> None:
+async def test_removal_that_is_not_in_the_record_is_rolled_back(scripted: ScriptedWorker) -> None:
     scripted.script.fail("remove_member", "CommandFailed")
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
     error, _ = await scripted.failure(await scripted.start())
@@ -94,7 +94,7 @@ async def test_a_removal_of_which_the_record_knows_nothing_is_rolled_back(script
 
 
 @pytest.mark.parametrize("failing", some_of([*JOIN[1:], *RESTORE], "add_member", "verify_replacement"))
-async def test_after_the_removal_the_flag_never_goes_back_by_compensation(
+async def test_no_compensation_restores_the_flag_after_the_removal(
     script: Script, scripted: ScriptedWorker, failing: str
 ) -> None:
     script.fail(failing)
@@ -113,10 +113,10 @@ async def test_a_run_that_lost_the_record_compensates_nothing(scripted: Scripted
 
 
 @pytest.mark.parametrize("failing", ["take_node", "cordon_node"])
-async def test_a_run_that_was_reset_takes_every_way_back_by_the_pins_of_the_record(
+async def test_reset_run_runs_all_compensations_with_the_target_of_the_record(
     scripted: ScriptedWorker, failing: str
 ) -> None:
-    """It may have been to before steps that it does not know of: its first order to go back is refused."""
+    """The reset may have dropped steps from the history, so the fence refuses the run's first compensation."""
     moved = TARGET.model_copy(update={"node": "node-3"})
     scripted.script.answers[RECALL] = EarlierChanges(
         target=moved, can_roll_back=True, furthest=Phase.DRAINING
@@ -135,10 +135,10 @@ async def test_a_run_that_was_reset_takes_every_way_back_by_the_pins_of_the_reco
 
 
 @pytest.mark.parametrize("removed", [True, False])
-async def test_a_run_that_was_reset_to_before_the_removal_rests_where_that_is_safe(
+async def test_run_reset_to_before_the_removal_leaves_a_safe_state(
     scripted: ScriptedWorker, removed: bool
 ) -> None:
-    """Its flag stays, and its node cordoned while nobody can tell; the record says why."""
+    """The flag stays, and the node stays cordoned while the removal's outcome is unknown; the record says why."""
     scripted.script.fail("cordon_node")
     scripted.script.fail(BUDGET, "MoreToPutBack")
     scripted.script.answers[RECALL] = EarlierChanges(
@@ -160,7 +160,7 @@ async def test_a_second_replacement_is_refused_by_the_record(scripted: ScriptedW
     assert scripted.script.calls == MAKE_ROOM[:2]
 
 
-async def test_a_refusing_preflight_changes_nothing_and_names_the_way_out(scripted: ScriptedWorker) -> None:
+async def test_refusing_preflight_changes_nothing_and_names_the_remedy(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = scripted.script.answers["preflight"].model_copy(
         update={"plan": REFUSING}
     )
@@ -171,9 +171,7 @@ async def test_a_refusing_preflight_changes_nothing_and_names_the_way_out(script
 
 
 @pytest.mark.parametrize("during", some_of(MAKE_ROOM[1:], "take_node", "evict_failed_pod"))
-async def test_a_cancel_before_the_removal_puts_everything_back(
-    scripted: ScriptedWorker, during: str
-) -> None:
+async def test_cancellation_before_the_removal_rolls_back(scripted: ScriptedWorker, during: str) -> None:
     begun = scripted.script.block(during)
     handle = await scripted.start()
     await asyncio.wait_for(begun.wait(), 30)
@@ -189,7 +187,9 @@ async def test_a_cancel_before_the_removal_puts_everything_back(
 
 
 @pytest.mark.parametrize("during", some_of([*JOIN, *RESTORE], "remove_member", "restart_replaced_pod"))
-async def test_a_cancel_after_the_removal_finishes_forward(scripted: ScriptedWorker, during: str) -> None:
+async def test_cancellation_after_the_removal_lets_the_run_finish(
+    scripted: ScriptedWorker, during: str
+) -> None:
     begun = scripted.script.block(during)
     handle = await scripted.start()
     await asyncio.wait_for(begun.wait(), 30)

@@ -1,4 +1,4 @@
-"""After the removal a step that does not go through holds and asks; a dead node asks before anything changes."""
+"""Holds: after a step has failed past the removal, and before any change if the node is dead."""
 
 import asyncio
 from typing import Any
@@ -42,7 +42,9 @@ REJOIN = [*JOIN[2:], *RESTORE]
 @pytest.mark.parametrize(
     "failing", some_of([*JOIN[1:], *RESTORE], "clean_data_directory", "verify_replacement")
 )
-async def test_a_step_past_the_removal_rests_safely_and_asks(scripted: ScriptedWorker, failing: str) -> None:
+async def test_failure_after_the_removal_leaves_a_safe_state_and_holds(
+    scripted: ScriptedWorker, failing: str
+) -> None:
     handle = await held(scripted, failing)
     progress = await asked(handle)
     assert progress.phase is Phase.HELD
@@ -58,7 +60,7 @@ async def test_a_step_past_the_removal_rests_safely_and_asks(scripted: ScriptedW
     assert not {FLAG, POD} & set(scripted.script.calls)
 
 
-async def test_retry_looks_again_and_goes_on_from_what_is_there(scripted: ScriptedWorker) -> None:
+async def test_retry_repeats_the_preflight_and_resumes(scripted: ScriptedWorker) -> None:
     handle = await held(scripted, "promote_member")
     before = len(scripted.script.calls)
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.ADDING, new_member_id="b2"))
@@ -89,7 +91,9 @@ async def test_a_hold_that_nobody_ends_is_left_incomplete_in_the_end(scripted: S
 
 
 @pytest.mark.parametrize(("abort", "said"), [(True, "stopped by ann: too late"), (False, "stopped")])
-async def test_a_stop_while_it_holds_leaves_it(scripted: ScriptedWorker, abort: bool, said: str) -> None:
+async def test_stop_during_a_hold_leaves_the_replacement_incomplete(
+    scripted: ScriptedWorker, abort: bool, said: str
+) -> None:
     handle = await held(scripted, "add_member")
     if abort:
         await handle.execute_update("abort", {"by": "ann", "reason": "too late"})
@@ -129,7 +133,7 @@ async def test_a_run_that_lost_the_record_does_not_hold(scripted: ScriptedWorker
         (Phase.RESTORING, [*JOINED, *RESTORE]),
     ],
 )
-async def test_a_half_done_replacement_goes_on_where_it_was_left(
+async def test_unfinished_replacement_resumes_where_it_stopped(
     scripted: ScriptedWorker, step: Phase, steps: list[str]
 ) -> None:
     plan = resuming(step, new_member_id="b2" if step in (Phase.ADDING, Phase.RESTORING) else None)
@@ -155,8 +159,8 @@ async def test_the_alarm_that_a_removed_member_has_left_is_disarmed_before_anyth
     ]
 
 
-async def test_a_run_that_was_reset_to_before_the_removal_looks_again(scripted: ScriptedWorker) -> None:
-    """Its record says that the member is removed: it goes on from there, and puts no flag back."""
+async def test_run_reset_to_before_the_removal_repeats_the_preflight(scripted: ScriptedWorker) -> None:
+    """The record says that the member is removed, so the run resumes there and does not restore the flag early."""
     scripted.script.fail("join_existing_on_delete", "RemovalForgotten")
     begun = scripted.script.block("join_existing_on_delete")
     handle = await scripted.start()
@@ -169,7 +173,7 @@ async def test_a_run_that_was_reset_to_before_the_removal_looks_again(scripted: 
 
 
 @pytest.mark.parametrize("why", ["UtilityPodGone", "VolumeTaken"])
-async def test_room_that_somebody_takes_is_made_once_more(scripted: ScriptedWorker, why: str) -> None:
+async def test_lost_utility_pod_or_volume_is_acquired_again(scripted: ScriptedWorker, why: str) -> None:
     """After a reset, an eviction of the utility Pod, an uncordon: nobody has to be asked."""
     scripted.script.fail("clean_data_directory", why)
     begun = scripted.script.block("clean_data_directory")
@@ -183,7 +187,7 @@ async def test_room_that_somebody_takes_is_made_once_more(scripted: ScriptedWork
     assert not {FLAG, POD, "note_hold"} & set(scripted.script.calls)
 
 
-async def test_somebody_who_deletes_every_utility_pod_is_asked(scripted: ScriptedWorker) -> None:
+async def test_run_holds_if_every_utility_pod_is_deleted(scripted: ScriptedWorker) -> None:
     gone = ApplicationError("the utility Pod is gone", type="UtilityPodGone", non_retryable=True)
     scripted.script.always["clean_data_directory"] = gone
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
@@ -196,7 +200,7 @@ async def test_somebody_who_deletes_every_utility_pod_is_asked(scripted: Scripte
 
 
 @pytest.mark.parametrize("step", some_of([Phase.CLEANING, Phase.ADDING, Phase.RESTORING], Phase.ADDING))
-async def test_a_resumed_run_never_puts_the_flag_back_by_compensation(
+async def test_no_compensation_of_a_resumed_run_restores_the_flag(
     scripted: ScriptedWorker, step: Phase
 ) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming(step, new_member_id="b2"))
@@ -227,7 +231,7 @@ async def test_an_abort_before_the_removal_ends_as_cancelled(scripted: ScriptedW
     assert scripted.script.calls[-1] == "request_cancellation"
 
 
-async def test_an_abort_after_the_removal_finishes_forward(scripted: ScriptedWorker) -> None:
+async def test_abort_after_the_removal_lets_the_run_finish(scripted: ScriptedWorker) -> None:
     begun = scripted.script.block("add_member")
     handle = await scripted.start()
     await asyncio.wait_for(begun.wait(), 30)
@@ -238,7 +242,7 @@ async def test_an_abort_after_the_removal_finishes_forward(scripted: ScriptedWor
     assert "request_cancellation" not in scripted.script.calls
 
 
-async def test_a_dead_node_asks_before_anything_changes(scripted: ScriptedWorker) -> None:
+async def test_run_holds_for_a_dead_node_before_any_change(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=False))
     handle = await scripted.start()
     progress = await asked(handle)
@@ -254,7 +258,7 @@ async def test_a_dead_node_asks_before_anything_changes(scripted: ScriptedWorker
     assert "delete_pod_of_dead_node" not in scripted.script.calls
 
 
-async def test_a_machine_that_is_confirmed_to_be_off_lets_its_pod_go(scripted: ScriptedWorker) -> None:
+async def test_pod_is_deleted_once_its_node_is_confirmed_to_be_off(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
     handle = await scripted.start()
     assert "confirm_node_down" in (await asked(handle)).choices
@@ -266,7 +270,7 @@ async def test_a_machine_that_is_confirmed_to_be_off_lets_its_pod_go(scripted: S
 
 
 async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: ScriptedWorker) -> None:
-    """Then the replica is elsewhere, and is looked at like any one whose member is removed."""
+    """After that the replica is on another node, and is planned like any replica whose member is removed."""
     target = TARGET.model_copy(update={"node_ready": False, "volume_to_leave": "pv-1"})
     scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     released = scripted.script.block("release_volume_claim")
@@ -287,7 +291,7 @@ async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: 
     assert not {"take_node", "delete_pod_disruption_budget", "drain_node"} & set(calls)
 
 
-async def test_a_pod_that_moved_from_a_dead_node_is_what_was_approved(scripted: ScriptedWorker) -> None:
+async def test_approval_stays_valid_when_the_pod_moves_from_a_dead_node(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
     handle = await scripted.start(require_approval=True)
     await asked(handle)
@@ -300,7 +304,7 @@ async def test_a_pod_that_moved_from_a_dead_node_is_what_was_approved(scripted: 
     assert (await handle.result()).outcome is Outcome.REPLACED
 
 
-async def test_a_dead_node_that_is_given_up_leaves_nothing(scripted: ScriptedWorker) -> None:
+async def test_abandoning_a_dead_node_rolls_back_completely(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
     handle = await scripted.start()
     await asked(handle)
@@ -310,7 +314,7 @@ async def test_a_dead_node_that_is_given_up_leaves_nothing(scripted: ScriptedWor
     assert scripted.script.calls[-1] == "delete_replacement_record"
 
 
-async def test_a_node_that_had_to_be_waited_for_is_looked_at_again(scripted: ScriptedWorker) -> None:
+async def test_preflight_is_repeated_after_waiting_for_the_node_lock(scripted: ScriptedWorker) -> None:
     scripted.script.answers["take_node"] = NodeTaken(waited=True)
     result = await scripted.run()
     assert result.outcome is Outcome.REPLACED
@@ -319,7 +323,7 @@ async def test_a_node_that_had_to_be_waited_for_is_looked_at_again(scripted: Scr
 
 
 async def waiting_for_the_node(scripted: ScriptedWorker) -> Handle:
-    """A replacement whose node another one has at first."""
+    """A replacement that first has to wait for the lock of its node."""
     scripted.script.answers["take_node"] = NodeTaken(waited=True)
     begun = scripted.script.block("take_node")
     handle = await scripted.start()
@@ -327,7 +331,9 @@ async def waiting_for_the_node(scripted: ScriptedWorker) -> Handle:
     return handle
 
 
-async def test_a_world_that_moved_while_the_node_was_waited_for_is_put_back(scripted: ScriptedWorker) -> None:
+async def test_run_rolls_back_if_the_cluster_changed_while_it_waited_for_the_node_lock(
+    scripted: ScriptedWorker,
+) -> None:
     handle = await waiting_for_the_node(scripted)
     scripted.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     scripted.script.release("take_node")
@@ -336,7 +342,7 @@ async def test_a_world_that_moved_while_the_node_was_waited_for_is_put_back(scri
     assert scripted.script.calls[-2:] == [UNCORDON, "delete_replacement_record"]
 
 
-async def test_a_pod_that_left_the_node_that_was_taken_for_it_gives_that_node_back(
+async def test_node_lock_is_released_if_the_pod_has_left_the_node(
     scripted: ScriptedWorker,
 ) -> None:
     handle = await waiting_for_the_node(scripted)
@@ -348,10 +354,10 @@ async def test_a_pod_that_left_the_node_that_was_taken_for_it_gives_that_node_ba
     assert scripted.script.inputs[UNCORDON]["pins"]["node"] == TARGET.node
 
 
-async def test_a_removal_that_a_person_made_while_the_node_was_waited_for_is_respected(
+async def test_manual_removal_during_the_wait_for_the_node_lock_is_respected(
     scripted: ScriptedWorker,
 ) -> None:
-    """The survivors get the strict budget first; what this run has changed can still be put back."""
+    """The survivors get the strict budget first; this run's changes can still be rolled back."""
     handle = await waiting_for_the_node(scripted)
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
     scripted.script.fail("take_snapshot")
@@ -363,7 +369,7 @@ async def test_a_removal_that_a_person_made_while_the_node_was_waited_for_is_res
     assert not {"delete_pod_disruption_budget", "drain_node"} & set(scripted.script.calls)
 
 
-async def test_a_successor_that_fails_in_its_turn_is_replaced_and_never_rolled_back(
+async def test_new_member_that_fails_too_is_replaced_without_a_rollback(
     scripted: ScriptedWorker,
 ) -> None:
     """A person has added it during the hold; the flag stays, because one removal was made."""
@@ -375,7 +381,7 @@ async def test_a_successor_that_fails_in_its_turn_is_replaced_and_never_rolled_b
     assert scripted.script.calls[before:] == [*MAKE_ROOM, *RESTED]
 
 
-async def test_words_that_nobody_waits_for_are_rejected(scripted: ScriptedWorker) -> None:
+async def test_answers_without_an_open_question_are_rejected(scripted: ScriptedWorker) -> None:
     begun = scripted.script.block("drain_node")
     handle = await scripted.start()
     await begun.wait()
@@ -388,7 +394,7 @@ async def test_words_that_nobody_waits_for_are_rejected(scripted: ScriptedWorker
 
 
 def resuming_plan(**target: Any) -> Plan:
-    """A plan that goes on with what an earlier run has begun: its budget is away, its edit stands."""
+    """A plan that resumes an earlier run, which has deleted the budget and edited the StatefulSet."""
     plan = resuming(Phase.PROTECTING)
     assert plan.target is not None
     assert plan.resume is not None
@@ -405,7 +411,7 @@ def resuming_plan(**target: Any) -> Plan:
     some_of(["claim_replacement_record", "take_node", "back_up_pod_disruption_budget"], "take_node"),
 )
 @pytest.mark.parametrize("cancelled", [False, True])
-async def test_what_an_earlier_run_has_begun_goes_back_even_where_the_next_run_stops_at_once(
+async def test_changes_of_an_earlier_run_are_rolled_back_even_if_the_next_run_stops_at_once(
     scripted: ScriptedWorker, failing: str, cancelled: bool
 ) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming_plan())
@@ -426,7 +432,7 @@ async def test_what_an_earlier_run_has_begun_goes_back_even_where_the_next_run_s
     assert scripted.script.inputs[BUDGET]["backup"] == BACKUP.model_dump(mode="json")
 
 
-async def test_a_dead_node_that_the_next_run_gives_up_leaves_nothing_of_the_earlier_run(
+async def test_abandoning_a_dead_node_also_rolls_back_the_earlier_run(
     scripted: ScriptedWorker,
 ) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming_plan(node_ready=False))
@@ -438,10 +444,10 @@ async def test_a_dead_node_that_the_next_run_gives_up_leaves_nothing_of_the_earl
     assert (error.type, result.restored) == ("RolledBack", list(ROLL_BACK_ORDER))
 
 
-async def test_the_next_run_rolls_nothing_back_while_an_earlier_removal_may_come(
+async def test_no_rollback_while_the_removal_of_an_earlier_run_may_still_be_applied(
     scripted: ScriptedWorker,
 ) -> None:
-    """The flag goes back only where the member stays."""
+    """The flag is restored only if the member stays."""
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming_plan())
     scripted.script.fail("take_node")
     error, result = await scripted.failure(await scripted.start())
@@ -451,7 +457,7 @@ async def test_the_next_run_rolls_nothing_back_while_an_earlier_removal_may_come
     assert "nobody can tell whether the member is removed" in result.reason
 
 
-async def test_the_next_run_past_the_removal_that_gives_a_dead_node_up_puts_the_budget_back(
+async def test_abandoning_a_dead_node_after_the_removal_restores_the_budget(
     scripted: ScriptedWorker,
 ) -> None:
     plan = resuming(Phase.CLEANING)
@@ -470,7 +476,7 @@ async def test_the_next_run_past_the_removal_that_gives_a_dead_node_up_puts_the_
 
 
 async def unknown(scripted: ScriptedWorker) -> Handle:
-    """A replacement that holds since nobody can tell whether its removal is applied."""
+    """A replacement that is on hold because the outcome of its removal is unknown."""
     return await held(scripted, "remove_member", "OutcomeUnknown")
 
 
@@ -486,7 +492,7 @@ async def given_up(scripted: ScriptedWorker, handle: Handle) -> ReplacementResul
     return result
 
 
-async def test_nobody_can_tell_is_not_forgotten_with_the_next_hold(scripted: ScriptedWorker) -> None:
+async def test_unknown_outcome_of_the_removal_is_kept_across_holds(scripted: ScriptedWorker) -> None:
     """An uncordoned pod could rejoin under its old id."""
     handle = await unknown(scripted)
     await retried(scripted, handle, REFUSING)
@@ -495,7 +501,9 @@ async def test_nobody_can_tell_is_not_forgotten_with_the_next_hold(scripted: Scr
     assert "nobody can tell whether the member is removed" in result.reason
 
 
-async def test_a_retry_sends_no_second_removal_while_the_first_may_come(scripted: ScriptedWorker) -> None:
+async def test_retry_sends_no_second_removal_while_the_first_may_still_be_applied(
+    scripted: ScriptedWorker,
+) -> None:
     handle = await unknown(scripted)
     before = len(scripted.script.calls)
     await retried(scripted, handle, resuming(Phase.PROTECTING))
@@ -506,7 +514,7 @@ async def test_a_retry_sends_no_second_removal_while_the_first_may_come(scripted
     assert UNCORDON not in scripted.script.calls
 
 
-async def test_a_retry_of_a_removal_that_is_lost_has_a_way_back_again(scripted: ScriptedWorker) -> None:
+async def test_retry_can_roll_back_once_the_removal_is_known_to_be_lost(scripted: ScriptedWorker) -> None:
     handle = await unknown(scripted)
     before = len(scripted.script.calls)
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
@@ -524,8 +532,10 @@ async def test_a_retry_of_a_removal_that_is_lost_has_a_way_back_again(scripted: 
     assert scripted.script.inputs["take_snapshot"]["fence"]["phase"] == "snapshotting"
 
 
-async def test_a_utility_pod_that_does_not_go_keeps_nobody_from_being_asked(scripted: ScriptedWorker) -> None:
-    """Its node is dead: it goes when that node comes back, and until then somebody has to know."""
+async def test_utility_pod_that_does_not_terminate_does_not_delay_the_hold_forever(
+    scripted: ScriptedWorker,
+) -> None:
+    """A Pod on a dead node terminates only when the node returns; people must be asked before that."""
     scripted.script.fail("clean_data_directory")
     gone = ApplicationError("kube-etcd-utility-1 is terminating", type="NotYet")
     scripted.script.always[UTILITY] = gone

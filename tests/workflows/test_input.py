@@ -1,4 +1,4 @@
-"""What a replacement may be started with, and how it says no."""
+"""Invalid input fails the workflow at once, with a message that names the field."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The choreography when all goes well: the contract's order, and what the options change in it."""
+"""The order of the steps when nothing fails, and how the options change that order."""
 
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
@@ -32,10 +32,10 @@ async def test_the_steps_come_in_the_order_of_the_contract(scripted: ScriptedWor
     assert all(step.attempts == 1 and step.started_at and step.finished_at for step in result.steps)
 
 
-async def test_a_phase_is_told_where_it_changes_or_a_step_ends_and_not_at_each_begin(
+async def test_phase_is_upserted_only_when_it_changes_or_a_step_ends(
     scripted: ScriptedWorker,
 ) -> None:
-    """Each time is an event of the history, and a write of Temporal's to what one searches."""
+    """Each upsert is an event in the history, and a write to Temporal's visibility store."""
     handle = await scripted.start()
     await handle.result()
     events = (await handle.fetch_history()).events
@@ -60,7 +60,7 @@ async def test_a_budget_that_is_kept_is_not_deleted(scripted: ScriptedWorker) ->
 async def test_a_budget_that_its_controller_keeps_is_not_deleted_and_the_node_is_reserved_all_the_same(
     scripted: ScriptedWorker,
 ) -> None:
-    """Or the cordon of another replacement would keep the new member from starting."""
+    """Otherwise the cordon of another replacement would keep the new member from starting."""
     target = TARGET.model_copy(update={"pdb_mode": "keep"})
     scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     await scripted.run(drain="replica")
@@ -83,7 +83,7 @@ async def test_the_eviction_knows_until_when_the_member_was_seen_to_fail(scripte
 
 
 @pytest.mark.parametrize("budget", ["delete", "keep"])
-async def test_whoever_watches_it_knows_since_when_the_preflight_has(
+async def test_steps_get_the_time_since_which_the_preflight_saw_the_member_fail(
     scripted: ScriptedWorker, budget: str
 ) -> None:
     preflight_result = PLAN.model_copy(update={"silent_seconds": 2.5})
@@ -100,7 +100,7 @@ async def test_whoever_watches_it_knows_since_when_the_preflight_has(
     assert since + timedelta(seconds=2.5) in ended, "by Temporal's clock, and not a worker's"
 
 
-async def test_on_the_way_forward_the_node_stays_ours_until_the_last_restart(
+async def test_node_stays_locked_until_the_last_restart(
     scripted: ScriptedWorker,
 ) -> None:
     await scripted.run()
@@ -114,7 +114,7 @@ async def test_draining_the_replica_moves_no_other_pod(scripted: ScriptedWorker)
 
 
 @pytest.mark.parametrize(("found", "drains"), [("node", True), ("replica", False)])
-async def test_unless_told_a_drain_is_what_the_preflight_found_fit(
+async def test_drain_mode_defaults_to_the_choice_of_the_preflight(
     scripted: ScriptedWorker, found: str, drains: bool
 ) -> None:
     target = TARGET.model_copy(update={"drain_mode": found})
@@ -129,7 +129,7 @@ async def test_the_failed_replica_may_be_left_out(scripted: ScriptedWorker) -> N
     assert result.replica == "kube-etcd-1"
 
 
-async def test_every_order_is_numbered_and_names_its_phase(scripted: ScriptedWorker) -> None:
+async def test_every_step_input_has_a_generation_and_a_phase(scripted: ScriptedWorker) -> None:
     handle = await scripted.start()
     await handle.result()
     fences = [scripted.script.inputs[name]["fence"] for name in scripted.script.calls[1:]]
@@ -154,7 +154,7 @@ async def test_a_volume_for_one_pod_at_a_time_is_mounted_after_the_eviction(scri
     assert calls.count("create_utility_pod") == 1
 
 
-async def test_in_a_fleet_those_without_a_budget_come_first_and_what_waits_keeps_out_nobody(
+async def test_steps_without_a_budget_have_priority_and_waiting_steps_have_their_own_queue(
     scripted: ScriptedWorker,
 ) -> None:
     handle = await scripted.start()

@@ -31,7 +31,7 @@ async def test_nothing_changes_before_somebody_approves(scripted: ScriptedWorker
     assert scripted.script.calls[:3] == ["preflight", "preflight", MAKE_ROOM[1]]
 
 
-async def test_a_plan_that_moved_while_it_waited_is_refused(scripted: ScriptedWorker) -> None:
+async def test_plan_that_changed_during_the_approval_is_refused(scripted: ScriptedWorker) -> None:
     handle = await scripted.start(require_approval=True)
     await waiting(handle)
     moved = PLAN.model_copy(update={"target": TARGET.model_copy(update={"pod_uid": "another"})})
@@ -45,10 +45,10 @@ async def test_a_plan_that_moved_while_it_waited_is_refused(scripted: ScriptedWo
 @pytest.mark.parametrize(
     ("also", "outcome"), [({}, Outcome.REPLACED), ({"pod_uid": "another"}, Outcome.ROLLED_BACK)]
 )
-async def test_a_node_that_is_back_is_no_change_to_what_was_approved(
+async def test_approval_stays_valid_when_the_node_recovers(
     scripted: ScriptedWorker, also: dict[str, str], outcome: Outcome
 ) -> None:
-    """The run itself has asked for it; whatever else has changed nobody has approved."""
+    """The run itself has caused this change; any other change is not covered by the approval."""
     dead = TARGET.model_copy(update={"node_ready": False, "node_lease": "then"})
     scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": dead}))
     handle = await scripted.start(require_approval=True)

@@ -55,7 +55,7 @@ class WholeNode:
         return run
 
     async def failed(self, run):
-        """The result that its error carries."""
+        """The result in the details of the workflow's error."""
         with pytest.raises(WorkflowFailureError) as caught:
             await run.result()
         cause = caught.value.cause
@@ -63,7 +63,7 @@ class WholeNode:
         return FailedReplicasResult.model_validate(cause.details[0])
 
     async def outcome_of(self, user_cluster):
-        """That of its replacement, once it has ended."""
+        """The outcome of the user cluster's replacement, once that replacement has ended."""
         child = replacements.handle(self.client, f"replace-etcd.{user_cluster}", None)
         while (await child.describe()).status is WorkflowExecutionStatus.RUNNING:
             pass  # the test server answers a long wait for a result without one
@@ -80,7 +80,7 @@ class WholeNode:
         return found
 
     def finds(self, **target):
-        """Let every preflight from now on find these pins."""
+        """Let every preflight from now on find this target."""
         plan = PLAN.model_copy(update={"target": TARGET.model_copy(update=target)})
         self.script.answers["preflight"] = PreflightResult(plan=plan)
 
@@ -173,7 +173,7 @@ async def test_only_so_many_are_replaced_at_once_the_most_endangered_first(whole
     assert first.ended_at <= second.started_at
 
 
-async def test_what_has_changed_since_the_approval_is_not_replaced(whole):
+async def test_replica_that_changed_since_the_approval_is_not_replaced(whole):
     run = await whole.start()
     await waiting(run)
     whole.finds(pod_uid="another")
@@ -198,7 +198,7 @@ async def test_after_three_refusals_somebody_decides_about_the_rest(whole):
     assert [each.state for each in result.replicas] == ["refused", "refused", "refused", "replaced"]
 
 
-async def test_no_more_are_started_while_one_is_held_past_the_removal(whole):
+async def test_no_replacement_starts_while_another_is_held_after_the_removal(whole):
     has_failed(whole.script, "cluster-a", "cluster-b", "cluster-c")
     whole.script.fail("add_member", "Invalid")
     second = whole.script.block("stand_guard")
@@ -213,7 +213,7 @@ async def test_no_more_are_started_while_one_is_held_past_the_removal(whole):
     assert (await run.result()).counts == {"replaced": 3}
 
 
-async def test_a_member_that_serves_again_is_no_failure(whole):
+async def test_recovered_member_does_not_count_as_a_failure(whole):
     """As after its pod has moved from a dead node, with its data."""
     run = await whole.start(max_refused=1, at_once=1)
     await waiting(run)
@@ -233,7 +233,7 @@ async def test_a_pod_that_has_left_the_node_is_not_replaced(whole):
     assert result.reason == "2 refused; cluster-a: kube-etcd-1 is on node-3, not on node-2"
 
 
-async def test_the_rest_is_left_if_somebody_abandons_it(whole):
+async def test_abandon_leaves_the_remaining_replicas_alone(whole):
     run = await whole.start(at_once=1, max_refused=1)
     await waiting(run)
     whole.script.answers["preflight"] = PreflightResult(plan=REFUSING)
@@ -267,7 +267,7 @@ async def test_a_replacement_that_is_running_outlives_a_termination(whole):
     assert (told.workflow_id, told.event) == ("replace-etcd.cluster-a", Outcome.REPLACED)
 
 
-async def test_one_that_fails_past_the_removal_keeps_the_rest_from_starting(whole):
+async def test_failure_after_the_removal_keeps_the_other_replacements_from_starting(whole):
     whole.script.always["add_member"] = ApplicationError("no", type="NoProgress", non_retryable=True)
     result = await whole.failed(await whole.approved(at_once=1))
     assert (result.outcome, result.counts) == (Outcome.LEFT_INCOMPLETE, {"left_incomplete": 1, "planned": 1})
@@ -331,7 +331,7 @@ async def test_a_long_history_is_continued_by_a_new_one(whole, monkeypatch):
     assert limit + most_at_once * (first - 100) / 3 < 10_000
 
 
-def test_as_many_as_one_run_takes_fit_into_a_payload():
+def test_maximum_number_of_replicas_fits_into_a_payload():
     at = datetime(2026, 1, 1, tzinfo=UTC)
     rows = [
         FailedReplica(

@@ -1,4 +1,4 @@
-"""The janitor's choreography: what it puts back in which order, what it lets rest, and what it never touches."""
+"""The janitor's workflow: what it rolls back, what it leaves in a safe state, and what it never touches."""
 
 import asyncio
 from typing import Any
@@ -21,7 +21,7 @@ from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 REST = ["restore_pod_disruption_budget", "delete_utility_pod", "uncordon_node", "close_replacement_record"]
 
 
-async def test_before_the_removal_everything_is_put_back(scripted: ScriptedWorker) -> None:
+async def test_janitor_rolls_back_before_the_removal(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     record = await restored(scripted)
     assert scripted.script.calls == [FIND, TAKE, *ROLL_BACK_ORDER]
@@ -31,7 +31,7 @@ async def test_before_the_removal_everything_is_put_back(scripted: ScriptedWorke
     assert scripted.script.inputs["restore_pod_disruption_budget"]["backup"] == BACKUP.model_dump(mode="json")
 
 
-async def test_every_order_names_whom_it_inherits_from_and_the_new_holder(scripted: ScriptedWorker) -> None:
+async def test_every_step_input_names_the_previous_runs_and_the_new_holder(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     handle = await scripted.start_janitor(ONE)
     await handle.result()
@@ -44,12 +44,12 @@ async def test_every_order_names_whom_it_inherits_from_and_the_new_holder(script
 
 
 @pytest.mark.parametrize("phase", some_of(PAST_THE_REMOVAL, Phase.REMOVING, Phase.RESTORING))
-async def test_after_the_removal_it_rests_safely_and_can_be_resumed(
+async def test_janitor_leaves_a_safe_and_resumable_state_after_the_removal(
     scripted: ScriptedWorker, phase: Phase
 ) -> None:
     records(scripted.script, found(phase=phase))
     record = await restored(scripted)
-    # Where nobody can tell whether the member is removed, the node stays cordoned.
+    # While it is unknown whether the member is removed, the node stays cordoned.
     rest = [step for step in REST if phase is not Phase.REMOVING or step != "uncordon_node"]
     assert scripted.script.calls == [FIND, TAKE, "settle_removal", *rest]
     assert not scripted.script.inputs.get("uncordon_node", {}).get("keeps_it")
@@ -60,7 +60,9 @@ async def test_after_the_removal_it_rests_safely_and_can_be_resumed(
     assert ("nobody can tell" in record.reason) == (phase is Phase.REMOVING)
 
 
-async def test_a_hold_or_a_way_back_hides_no_removal(scripted: ScriptedWorker) -> None:
+async def test_furthest_phase_counts_for_a_run_that_was_held_or_rolling_back(
+    scripted: ScriptedWorker,
+) -> None:
     """What counts is the furthest phase, not the one that the run was in."""
     records(scripted.script, found(phase=Phase.HELD, furthest=Phase.CLEANING))
     await restored(scripted)
@@ -82,7 +84,7 @@ async def test_a_removal_that_was_never_sent_is_rolled_back(scripted: ScriptedWo
         JanitorAction.UNKNOWN,
     ),
 )
-async def test_what_is_not_interrupted_is_not_touched(
+async def test_record_that_is_not_interrupted_is_not_touched(
     scripted: ScriptedWorker, verdict: JanitorAction
 ) -> None:
     records(scripted.script, found(verdict))
@@ -97,7 +99,7 @@ async def test_without_a_record_there_is_nothing_to_do(scripted: ScriptedWorker)
     assert (await handle.result()).records == []
 
 
-async def test_of_two_janitors_one_ends_with_a_note(scripted: ScriptedWorker) -> None:
+async def test_second_janitor_ends_with_a_note(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     scripted.script.fail(TAKE, "LockLost")
     record = await restored(scripted)
@@ -106,7 +108,7 @@ async def test_of_two_janitors_one_ends_with_a_note(scripted: ScriptedWorker) ->
     assert scripted.script.calls == [FIND, TAKE]
 
 
-async def test_one_that_loses_the_record_on_the_way_stops_there(scripted: ScriptedWorker) -> None:
+async def test_janitor_stops_when_it_loses_the_record(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     scripted.script.fail("restore_flag_and_strategy", "LockLost")
     record = await restored(scripted)
@@ -115,7 +117,7 @@ async def test_one_that_loses_the_record_on_the_way_stops_there(scripted: Script
     assert scripted.script.calls[-1] == "restore_flag_and_strategy"
 
 
-async def test_a_cancel_does_not_stop_what_puts_things_back(scripted: ScriptedWorker) -> None:
+async def test_cancellation_does_not_stop_the_janitor(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     begun = scripted.script.block("restore_flag_and_strategy")
     handle = await scripted.start_janitor(ONE)
@@ -126,7 +128,7 @@ async def test_a_cancel_does_not_stop_what_puts_things_back(scripted: ScriptedWo
     assert record.restored == list(ROLL_BACK_ORDER)
 
 
-async def test_it_is_found_as_the_replacement_is(scripted: ScriptedWorker) -> None:
+async def test_restoration_has_the_search_attributes_of_the_replacement(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     handle = await scripted.start_janitor(ONE)
     await handle.result()
@@ -144,7 +146,7 @@ class TestByHand:
         "verdict",
         some_of([JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED], JanitorAction.UNKNOWN),
     )
-    async def test_a_person_may_say_what_temporal_cannot(
+    async def test_person_may_take_over_a_record_of_unknown_state(
         self, scripted: ScriptedWorker, verdict: JanitorAction
     ) -> None:
         records(scripted.script, found(verdict))
@@ -153,7 +155,7 @@ class TestByHand:
         assert "was taken over by hand while draining: its Temporal burnt down (ann)" in record.reason
         assert scripted.script.inputs[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
 
-    async def test_a_long_name_and_reason_end_no_run(self, scripted: ScriptedWorker) -> None:
+    async def test_long_name_and_reason_do_not_fail_the_run(self, scripted: ScriptedWorker) -> None:
         """Temporal ends a run whose search attribute is too long."""
         records(scripted.script, found(JanitorAction.UNKNOWN))
         long = dict.fromkeys(("take_over", "requested_by"), "漢" * 1000)
@@ -163,7 +165,7 @@ class TestByHand:
         labels = (await handle.describe()).typed_search_attributes
         assert labels.get(REQUESTED_BY) == "漢" * 160
 
-    async def test_why_it_had_ended_is_not_forgotten(self, scripted: ScriptedWorker) -> None:
+    async def test_earlier_reason_is_kept(self, scripted: ScriptedWorker) -> None:
         records(
             scripted.script, found(JanitorAction.CONCLUDED, Phase.REMOVING, reason="a survivor was silent")
         )
@@ -177,7 +179,7 @@ class TestByHand:
             [JanitorAction.RUNNING, JanitorAction.SUCCEEDED, JanitorAction.BY_HAND], JanitorAction.RUNNING
         ),
     )
-    async def test_not_what_is_known_to_live(self, scripted: ScriptedWorker, verdict: JanitorAction) -> None:
+    async def test_live_run_is_not_taken_over(self, scripted: ScriptedWorker, verdict: JanitorAction) -> None:
         records(scripted.script, found(verdict))
         record = await restored(scripted, self.WORD)
         assert (record.verdict, record.outcome) == (verdict, None)
@@ -205,7 +207,7 @@ class TestByHand:
 
 
 class TestSweep:
-    async def test_each_interrupted_one_gets_a_run_of_its_own(self, scripted: ScriptedWorker) -> None:
+    async def test_each_interrupted_replacement_gets_its_own_workflow(self, scripted: ScriptedWorker) -> None:
         records(scripted.script, found(), found(JanitorAction.RUNNING, user_cluster="user-cluster-2"))
         handle = await scripted.start_janitor()
         first, second = (await handle.result()).records
@@ -216,7 +218,7 @@ class TestSweep:
         assert scripted.script.calls == [FIND, FIND, TAKE, *ROLL_BACK_ORDER]
         assert scripted.script.inputs[FIND]["user_cluster"] == "user-cluster-1"
 
-    async def test_the_restoration_outlives_the_sweep_and_keeps_a_second_one_out(
+    async def test_restoration_outlives_the_sweep_and_is_not_started_twice(
         self, scripted: ScriptedWorker
     ) -> None:
         records(scripted.script, found())
@@ -230,16 +232,14 @@ class TestSweep:
         scripted.script.release(TAKE)
         await child.result()
 
-    async def test_a_stuck_one_is_protected_and_not_taken(self, scripted: ScriptedWorker) -> None:
+    async def test_stuck_replacement_is_protected_but_not_taken_over(self, scripted: ScriptedWorker) -> None:
         records(scripted.script, found(JanitorAction.STUCK, reason="no progress"))
         (record,) = (await (await scripted.start_janitor()).result()).records
         assert scripted.script.calls == [FIND, "protect_stuck_replacement"]
         assert scripted.script.inputs["protect_stuck_replacement"]["why"] == "no progress"
         assert record.verdict is JanitorAction.STUCK
 
-    async def test_one_that_cannot_be_protected_does_not_stop_the_sweep(
-        self, scripted: ScriptedWorker
-    ) -> None:
+    async def test_failed_protection_does_not_stop_the_sweep(self, scripted: ScriptedWorker) -> None:
         records(scripted.script, found(JanitorAction.STUCK, user_cluster="user-cluster-2"), found())
         scripted.script.fail("protect_stuck_replacement", "Forbidden")
         stuck, interrupted = (await (await scripted.start_janitor()).result()).records

@@ -45,7 +45,7 @@ async def test_kept_data_is_deleted_after_the_verification_and_may_be_left(scrip
     ],
     ids=["other resources", "data is kept", "data is no longer kept"],
 )
-async def test_what_may_differ_after_an_approval(scripted, approved, later, is_allowed):
+async def test_fields_for_our_pods_may_differ_after_an_approval(scripted, approved, later, is_allowed):
     scripted.script.answers["preflight"] = PreflightResult(plan=approved)
     handle = await scripted.start(require_approval=True)
     await waiting(handle)

@@ -1,4 +1,4 @@
-"""Why a step failed: what Temporal says of a time that is over tells nobody what to do."""
+"""The reason of a failed step, in place of Temporal's messages for timeouts."""
 
 import pytest
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
@@ -44,5 +44,5 @@ def test_the_error_of_an_earlier_attempt_is_kept():
     assert reason_of(error) == "the step ran out of time; the attempt before: the image cannot be pulled"
 
 
-def test_a_time_limit_of_the_step_itself_has_words():
+def test_timeout_inside_a_step_has_a_message():
     assert reason_of(ApplicationError("", type="TimeoutError")) == "an answer did not come in time"

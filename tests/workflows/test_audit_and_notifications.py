@@ -1,4 +1,4 @@
-"""What is told of a replacement, to the audit and to people; that neither is ever in its way."""
+"""Audit events and notifications of a replacement; a failed delivery never blocks the replacement."""
 
 import asyncio
 from typing import Any
@@ -23,7 +23,7 @@ async def ended(scripted: ScriptedWorker, **fields: Any) -> WorkflowHandle[Any, 
     return handle
 
 
-async def test_a_replacement_tells_its_whole_story_in_a_handful_of_deliveries(
+async def test_all_events_are_audited_in_a_few_deliveries(
     scripted: ScriptedWorker,
 ) -> None:
     handle = await ended(scripted, incident="INC-77", requested_by="ann", failed_replica=None)
@@ -43,13 +43,13 @@ async def test_a_replacement_tells_its_whole_story_in_a_handful_of_deliveries(
     assert [notice.event for notice in script.notices] == [Outcome.REPLACED]
 
 
-async def test_a_plan_is_told_once_and_wakes_nobody(scripted: ScriptedWorker) -> None:
+async def test_plan_is_audited_once_and_sends_no_notification(scripted: ScriptedWorker) -> None:
     await ended(scripted, dry_run=True)
     assert kinds(scripted.script) == ["started", "planned", "finished"]
     assert (len(scripted.script.deliveries), scripted.script.notices) == (1, [])
 
 
-async def test_a_refusal_is_told_with_its_reason(scripted: ScriptedWorker) -> None:
+async def test_refusal_is_audited_with_its_reason(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=REFUSING)
     await ended(scripted)
     last = scripted.script.events[-1]
@@ -58,7 +58,7 @@ async def test_a_refusal_is_told_with_its_reason(scripted: ScriptedWorker) -> No
     assert scripted.script.notices[-1].event is Outcome.REFUSED
 
 
-async def test_who_was_asked_and_who_answered_is_told_at_once(scripted: ScriptedWorker) -> None:
+async def test_question_and_answer_are_audited_at_once(scripted: ScriptedWorker) -> None:
     handle = await scripted.start(require_approval=True)
     await waiting(handle)
     await until(lambda: len(scripted.script.notices) == 1 and "asked" in kinds(scripted.script))
@@ -70,7 +70,7 @@ async def test_who_was_asked_and_who_answered_is_told_at_once(scripted: Scripted
     assert approved.data == {"by": "bob", "comment": "go"}
 
 
-async def test_a_hold_and_its_end_are_told(scripted: ScriptedWorker) -> None:
+async def test_hold_and_its_end_are_reported(scripted: ScriptedWorker) -> None:
     handle = await held(scripted, "add_member")
     await until(lambda: WaitReason.HELD in [notice.event for notice in scripted.script.notices])
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "tomorrow"})
@@ -81,7 +81,7 @@ async def test_a_hold_and_its_end_are_told(scripted: ScriptedWorker) -> None:
     assert failed == ["add_member"]
 
 
-async def test_a_cancel_is_told_and_so_is_how_it_ended(scripted: ScriptedWorker) -> None:
+async def test_cancellation_and_its_outcome_are_audited(scripted: ScriptedWorker) -> None:
     begun = scripted.script.block("cordon_node")
     handle = await scripted.start()
     await begun.wait()
@@ -93,7 +93,7 @@ async def test_a_cancel_is_told_and_so_is_how_it_ended(scripted: ScriptedWorker)
 
 
 @pytest.mark.parametrize("fields", [{}, {"dry_run": True}])
-async def test_a_store_out_of_reach_stops_nothing_and_hears_everything_later(
+async def test_unreachable_audit_delays_nothing_and_gets_all_events_later(
     scripted: ScriptedWorker, fields: dict[str, Any]
 ) -> None:
     scripted.script.out_of_reach = {STORE, PEOPLE}
@@ -106,7 +106,7 @@ async def test_a_store_out_of_reach_stops_nothing_and_hears_everything_later(
     await until(lambda: bool(scripted.script.notices) or bool(fields))
 
 
-async def test_an_interrupted_one_is_completed_by_the_run_that_puts_it_back(scripted: ScriptedWorker) -> None:
+async def test_janitor_completes_the_audit_of_an_interrupted_run(scripted: ScriptedWorker) -> None:
     records(scripted.script, found())
     record = await restored(scripted)
     last = scripted.script.events[-1]

@@ -1,4 +1,4 @@
-"""A member that fails after another one was removed: it is removed in its turn, and there is no way back."""
+"""A member that fails after another member was removed is removed, too, and no rollback is possible."""
 
 import asyncio
 
@@ -41,7 +41,7 @@ async def test_the_survivors_are_guarded_while_a_node_is_waited_for(scripted: Sc
         ("remove_member", "OutcomeUnknown"),
     ],
 )
-async def test_a_retry_goes_on_after_a_failure_before_its_removal(
+async def test_retry_continues_after_a_failure_before_the_second_removal(
     scripted: ScriptedWorker, failing: str, kind: str
 ) -> None:
     scripted.script.answers |= {
@@ -61,7 +61,7 @@ async def test_a_retry_goes_on_after_a_failure_before_its_removal(
     assert scripted.script.inputs["remove_member"]["fence"]["phase"] == "snapshotting"
 
 
-async def test_who_stops_it_instead_of_an_approval_has_nothing_changed(scripted: ScriptedWorker) -> None:
+async def test_stop_instead_of_an_approval_changes_nothing(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=follows_earlier_removal())
     handle = await scripted.start(require_approval=True)
     await asked(handle)
@@ -73,7 +73,7 @@ async def test_who_stops_it_instead_of_an_approval_has_nothing_changed(scripted:
     assert "claim_replacement_record" not in scripted.script.calls
 
 
-async def test_a_stop_after_the_first_change_lets_it_finish(scripted: ScriptedWorker) -> None:
+async def test_stop_after_the_first_change_lets_the_run_finish(scripted: ScriptedWorker) -> None:
     scripted.script.answers |= {
         "preflight": PreflightResult(plan=follows_earlier_removal()),
         "settle_removal": NOT_SENT,
@@ -86,7 +86,7 @@ async def test_a_stop_after_the_first_change_lets_it_finish(scripted: ScriptedWo
     assert (await handle.result()).outcome == "replaced"
 
 
-async def test_a_member_that_answers_again_is_left_at_once(scripted: ScriptedWorker) -> None:
+async def test_run_ends_at_once_if_the_member_answers_again(scripted: ScriptedWorker) -> None:
     scripted.script.answers |= {
         "preflight": PreflightResult(plan=follows_earlier_removal()),
         "settle_removal": NOT_SENT,
@@ -98,7 +98,7 @@ async def test_a_member_that_answers_again_is_left_at_once(scripted: ScriptedWor
     assert scripted.script.calls.count("evict_failed_pod") == 1
 
 
-async def test_an_approval_binds_it_to_the_member(scripted: ScriptedWorker) -> None:
+async def test_approval_is_valid_only_for_the_same_member(scripted: ScriptedWorker) -> None:
     scripted.script.answers |= {
         "preflight": PreflightResult(plan=follows_earlier_removal()),
         "settle_removal": NOT_SENT,
@@ -118,7 +118,7 @@ async def test_an_approval_binds_it_to_the_member(scripted: ScriptedWorker) -> N
     assert "remove_member" not in scripted.script.calls
 
 
-async def test_an_earlier_release_says_only_that_it_was_not_sent(scripted: ScriptedWorker) -> None:
+async def test_result_of_an_older_worker_does_not_allow_a_rollback(scripted: ScriptedWorker) -> None:
     scripted.script.answers["preflight"] = PreflightResult(plan=follows_earlier_removal())
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
     scripted.script.fail("remove_member", "OutcomeUnknown")

@@ -67,7 +67,7 @@ COMMANDS = (
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def client(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Client]:
-    """Of a real server: the one that skips time has a worker without a cache go round in circles."""
+    """A real server, because a worker without a cache loops forever on the time-skipping server."""
     async with running_temporal(tmp_path_factory.mktemp("temporal")) as server:
         connected = await Client.connect(server.address, data_converter=pydantic_data_converter)
         await register_search_attributes(connected)
@@ -120,7 +120,7 @@ async def asking(scripted: ScriptedWorker, update: str) -> Handle:
     return handle
 
 
-async def test_nothing_that_happens_while_people_may_answer_leaves_a_task_without_a_command(
+async def test_every_workflow_task_has_a_command_while_an_answer_may_arrive(
     client: Client, script: Script
 ) -> None:
     """A cancel, a delivery, a notice, a guard that ends by itself: each with a task of its own."""
@@ -149,7 +149,9 @@ async def test_nothing_that_happens_while_people_may_answer_leaves_a_task_withou
     assert [name for name in after if name not in COMMANDS] == []
 
 
-async def test_an_abort_that_comes_with_the_start_is_told_after_it(client: Client, script: Script) -> None:
+async def test_abort_that_arrives_with_the_start_is_audited_after_the_start(
+    client: Client, script: Script
+) -> None:
     own = uuid.uuid4().hex
     start: WithStartWorkflowOperation[Any, Any] = WithStartWorkflowOperation(
         "ReplaceEtcdReplica",
@@ -189,9 +191,7 @@ async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
     assert script.calls[-1] == "close_replacement_record"
 
 
-async def test_a_run_that_was_reset_does_not_say_of_what_was_begun_before_that_nothing_was_changed(
-    client: Client, script: Script
-) -> None:
+async def test_reset_run_does_not_claim_that_nothing_was_changed(client: Client, script: Script) -> None:
     script.fail("cordon_node", "LockLost")
     async with playing(client, script) as scripted:
         handle = await scripted.start()
