@@ -5,7 +5,6 @@ import json
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 
@@ -16,14 +15,14 @@ from replace_etcd.audit.views import Page, ReplacementDetails, story_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Outcome
+from tests.audit.histories import exported_histories
 from tests.support.audit_store import Run
 
-HISTORIES = Path(__file__).parent / "histories"
 EVIL = "<script>alert(1)</script>"
 
 
 def imported(name: str) -> ReplacementDetails:
-    return story_of(events_of((HISTORIES / f"{name}.json").read_text()))
+    return story_of(events_of(exported_histories()[name]))
 
 
 def test_a_page_needs_nothing_else_and_runs_nothing() -> None:
@@ -55,10 +54,10 @@ def test_what_people_have_written_is_no_markup() -> None:
         assert "&lt;script&gt;" in page
 
 
-@pytest.mark.parametrize("path", sorted(HISTORIES.glob("*.json")), ids=lambda path: path.stem)
-def test_every_history_that_was_exported_can_be_imported_and_shown(path: Path) -> None:
-    story = imported(path.stem)
-    expected = re.search(r'"outcome": "(\w+)"', path.read_text())
+@pytest.mark.parametrize("name", exported_histories())
+def test_every_history_that_was_exported_can_be_imported_and_shown(name: str) -> None:
+    story = imported(name)
+    expected = re.search(r'"outcome": "(\w+)"', exported_histories()[name])
     assert expected is not None
     assert story.replacement.outcome == expected[1]
     assert story.replacement.user_cluster == "user-cluster-1"
@@ -83,7 +82,7 @@ def test_answers_are_imported_with_who_gave_them() -> None:
 def test_a_run_that_was_ended_from_outside_is_imported_with_its_end(
     kind: str, attributes: dict[str, dict[str, str]], says: str
 ) -> None:
-    history = json.loads((HISTORIES / "planned.json").read_text())
+    history = json.loads(exported_histories()["planned"])
     last = history["events"].pop()
     end = {"eventType": f"EVENT_TYPE_WORKFLOW_EXECUTION_{kind}", **attributes}
     history["events"].append({"eventId": last["eventId"], "eventTime": last["eventTime"], **end})
@@ -94,7 +93,7 @@ def test_a_run_that_was_ended_from_outside_is_imported_with_its_end(
 
 @pytest.mark.parametrize("asked", ["5", '["a"]', '{"user_cluster": 5}'])
 def test_a_run_that_was_asked_for_in_no_form_of_ours_is_no_traceback(asked: str) -> None:
-    history = json.loads((HISTORIES / "planned.json").read_text())
+    history = json.loads(exported_histories()["planned"])
     started = history["events"][0]["workflowExecutionStartedEventAttributes"]
     started["input"]["payloads"][0]["data"] = base64.b64encode(asked.encode()).decode()
     with suppress(InvalidHistory):

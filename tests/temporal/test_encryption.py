@@ -4,7 +4,6 @@ import asyncio
 import base64
 import os
 from datetime import timedelta
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -21,9 +20,9 @@ from replace_etcd.temporal import replacements, service
 from replace_etcd.temporal.encrypted_history import decrypt
 from replace_etcd.temporal.encryption import KEY_ID, LARGEST_OVERHEAD, CannotDecrypt, Encryption
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
+from tests.audit.histories import exported_histories
 from tests.support.encryption import encrypting, line
 
-HISTORIES = Path(__file__).parents[1] / "audit" / "histories"
 QUEUE = "encrypted"
 LONGEST_ID = "k" * 32
 SECRET = "the-disk-of-ann"
@@ -91,7 +90,7 @@ def test_a_file_that_becomes_invalid_changes_nothing(keys):
 
 
 def test_the_audit_imports_an_encrypted_history(keys):
-    plain = (HISTORIES / "rolled_back.json").read_text()
+    plain = exported_histories()["rolled_back"]
     encryption = Encryption(KeyFile(keys))
     history = WorkflowHistory.from_json("", plain)
     for event in history.events:
