@@ -1,8 +1,8 @@
-"""What this process has answered for the alerts of a user cluster, in case they are sent again.
+"""Caches the results that this process returned for the alerts of a user cluster, in case they are sent again.
 
-Alertmanager repeats a notification as a whole, also where one request did not have the time for all of it. The database
-knows the runs of what was handled before, but to ask it for each alert again would take all the time of a large
-notification, which would never be finished.
+Alertmanager resends a whole notification, even if the API has handled part of it before the request timed out. The
+audit database knows the run of each handled alert, but querying it again for every alert would use up the time limit of
+each request, so a large notification would never be finished.
 """
 
 from __future__ import annotations
@@ -11,38 +11,41 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from weakref import WeakKeyDictionary
 
-from replace_etcd.api.alerts import Acted
+from replace_etcd.api.alerts import AlertResult
 from replace_etcd.audit.keeper import AuditKeeper
 
-MOST_USER_CLUSTERS = 10_000
-"""In one notification, and in this memory."""
-SAID_AGAIN = {"started": "repeated", "repeated": "repeated", "noted": "noted"}
+MAX_USER_CLUSTERS = 10_000
+"""The limit for the user clusters in one notification, and for the entries of the cache."""
+RESULT_WHEN_REPEATED = {"started": "repeated", "repeated": "repeated", "noted": "noted"}
 
 
-class Repetitions:
-    """The results that the same alerts get again; the oldest are forgotten first."""
+class AlertResultCache:
+    """The results to return when the same alerts arrive again; the oldest entries are evicted first."""
 
     def __init__(self) -> None:
-        self._results: OrderedDict[Hashable, list[Acted]] = OrderedDict()
+        self._results: OrderedDict[Hashable, list[AlertResult]] = OrderedDict()
 
-    def results(self, incident: Hashable) -> list[Acted] | None:
-        """What the database would say of these alerts, too; None if they may still start a run."""
+    def results(self, incident: Hashable) -> list[AlertResult] | None:
+        """The cached results for these alerts; None if the alerts are not cached and so may still start a run."""
         return self._results.get(incident)
 
-    def keep(self, incident: Hashable, results: list[Acted]) -> None:
-        """Keep what stays true: the run of an alert never changes. Others may still start one."""
-        if any(acted.result not in SAID_AGAIN for acted in results):
+    def keep(self, incident: Hashable, results: list[AlertResult]) -> None:
+        """Cache the results if all are final.
+
+        The run of an alert never changes. An alert with any other result may still start a run when it is sent again.
+        """
+        if any(each.result not in RESULT_WHEN_REPEATED for each in results):
             return
         self._results[incident] = [
-            acted.model_copy(update={"result": SAID_AGAIN[acted.result]}) for acted in results
+            each.model_copy(update={"result": RESULT_WHEN_REPEATED[each.result]}) for each in results
         ]
-        if len(self._results) > MOST_USER_CLUSTERS:
+        if len(self._results) > MAX_USER_CLUSTERS:
             self._results.popitem(last=False)
 
 
-_by_database: WeakKeyDictionary[AuditKeeper, Repetitions] = WeakKeyDictionary()
+_by_database: WeakKeyDictionary[AuditKeeper, AlertResultCache] = WeakKeyDictionary()
 
 
-def repetitions_in(audit: AuditKeeper) -> Repetitions:
-    """Those of this process, for as long as it uses this database."""
-    return _by_database.setdefault(audit, Repetitions())
+def result_cache_of(audit: AuditKeeper) -> AlertResultCache:
+    """The cache of this process for one audit database; it exists as long as the `AuditKeeper` does."""
+    return _by_database.setdefault(audit, AlertResultCache())

@@ -1,6 +1,6 @@
-"""Which user cluster an alert is about, and which pod of it has failed: by labels, or by the title of an incident.
+"""Finds the user cluster and the failed pod that an alert is about, from its labels or from an incident's title.
 
-The rules of etcd-mixin and kube-prometheus-stack know no user clusters: there the namespace says which one it is.
+The alert rules of etcd-mixin and kube-prometheus-stack have no label for the user cluster, so the namespace is used.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ OBJECT_LABELS = (
     "persistentvolumeclaim",
     "poddisruptionbudget",
 )
-# The alerts of etcd-mixin are measured by a member that answers: the pod in their labels is not the one that failed.
+# The alerts of etcd-mixin come from the metrics of a working member, so their pod label is not the failed pod.
 MEASURED_BY_ETCD = re.compile(r"etcd[A-Z]")
-# These alerts are about pods, of which the title may name none.
+# These alerts are about pods, even if the title names no pod.
 ABOUT_PODS = re.compile(r"Kube(Pod|Container|StatefulSet|Pdb|PersistentVolume)|TargetDown")
 # Kubernetes reserves the prefix kube- for its own namespaces.
 NOT_USER_CLUSTERS = re.compile(r"kube-.*|default")
@@ -38,12 +38,12 @@ POD = re.compile(rf"{ORDINAL_NAME}|.*-[a-z0-9]{{8,10}}-[a-z0-9]{{5}}")
 
 
 class NotAboutEtcd(Exception):
-    """The alert is not about the etcd of a user cluster; the text says why."""
+    """The alert is not about the etcd of a user cluster; the message says why."""
 
 
 @dataclass(frozen=True)
 class Subject:
-    """A user cluster, and what the alert names of its etcd: the failed pod, or only its StatefulSet."""
+    """What an alert is about: a user cluster and, if the alert names one, the failed pod or only its StatefulSet."""
 
     user_cluster: str
     replica: str | None = None
@@ -60,7 +60,10 @@ class LabelNames:
 
 
 def subject_of_labels(labels: Mapping[str, str], names: LabelNames) -> Subject:
-    """A label of its own for the user cluster is trusted; beside a mere namespace, something must name an etcd."""
+    """Find what an alert is about from its labels; raises `NotAboutEtcd`.
+
+    A dedicated label for the user cluster is trusted. If there is only a namespace, another label must name an etcd.
+    """
     own_label = labels.get(names.user_cluster) if names.user_cluster != NAMESPACE else None
     user_cluster = own_label or _user_cluster_by_namespace(labels, names.user_cluster)
     pod = _original(labels, names.replica)
@@ -74,7 +77,10 @@ def subject_of_labels(labels: Mapping[str, str], names: LabelNames) -> Subject:
 
 
 def subject_of_title(title: str, stateful_set: str) -> Subject:
-    """For a title as Alertmanager writes it: the values of the group's labels, then those of the common labels."""
+    """Find what an incident is about from its title; raises `NotAboutEtcd`.
+
+    The title has Alertmanager's default format: the values of the group's labels, then the values of the common labels.
+    """
     parts = TITLE.match(title)
     if parts is None:
         raise NotAboutEtcd("its title names no user cluster")
@@ -107,12 +113,12 @@ def _user_cluster_by_namespace(labels: Mapping[str, str], wanted: str) -> str:
 
 
 def _original(labels: Mapping[str, str], name: str) -> str | None:
-    """The exporter's own label: Prometheus renames it if the scraped target has one of that name, too."""
+    """The label as the exporter set it; Prometheus adds `exported_` if the scrape target has the same label."""
     return labels.get(f"exported_{name}") or labels.get(name) or None
 
 
 def _is_member(pod: str, stateful_set: str) -> bool:
-    """Whether it is a pod of a StatefulSet for etcd."""
+    """Whether the pod's name belongs to an etcd StatefulSet."""
     owner = pod.rpartition("-")[0]
     return re.fullmatch(ORDINAL_NAME, pod) is not None and (owner == stateful_set or "etcd" in owner)
 
@@ -126,7 +132,11 @@ def _is_etcd(name: str, stateful_set: str) -> bool:
 
 
 def _subject(user_cluster: str, alert: str, pod: str | None, owner: str, stateful_set: str) -> Subject:
-    """Name a StatefulSet only if it is not the usual one: a worker of an earlier release does not know that field."""
+    """Build the subject.
+
+    The StatefulSet is named only if it is not the default, because the worker of an earlier release does not know that
+    field.
+    """
     if pod and not MEASURED_BY_ETCD.match(alert):
         return Subject(user_cluster, pod)
     is_another = owner != stateful_set and "etcd" in owner
@@ -134,9 +144,10 @@ def _subject(user_cluster: str, alert: str, pod: str | None, owner: str, statefu
 
 
 def _user_cluster_in(group: list[str], common: list[str], stateful_set: str) -> str | None:
-    """The word between the job and the pod, since the values are sorted by the names of their labels.
+    """Find the user cluster among the label values of a title.
 
-    Where neither is beside it, the one name among the group's labels.
+    The values are sorted by the names of their labels, so the namespace stands between the job and the pod. If the
+    title has neither, use the group's only value that can be a user cluster.
     """
     for words in (common, group):
         for before, word, after in zip(["", *words], words, [*words[1:], ""], strict=False):

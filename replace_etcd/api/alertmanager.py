@@ -1,7 +1,7 @@
 """Alerts from Prometheus's Alertmanager (webhook_config, payload version 4).
 
 Alertmanager drops a notification that gets a 4xx response, and sends it again after a 5xx. So a group may have any
-number of alerts, and what is not handled in time is answered with 503.
+number of alerts, and the API responds with 503 if it could not handle all of them in time.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from fastapi.exceptions import RequestValidationError
 from pydantic import Field, ValidationError
 
 from replace_etcd.api import alerts
-from replace_etcd.api.alert_repetitions import MOST_USER_CLUSTERS, repetitions_in
+from replace_etcd.api.alert_repetitions import MAX_USER_CLUSTERS, result_cache_of
 from replace_etcd.api.alert_subject import LabelNames, NotAboutEtcd, Subject, subject_of_labels
-from replace_etcd.api.alerts import Acted, Alert
+from replace_etcd.api.alerts import Alert, AlertResult
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services
@@ -29,7 +29,7 @@ from replace_etcd.runtime.gather import gather
 
 SOURCE = "alertmanager"
 USER_CLUSTERS_AT_ONCE = 2  # more would wait for the audit database, which takes one change at a time
-PART_OF_THE_TIME = 0.9  # of the time limit of a request: then the rest is left to the next notification
+TIME_LIMIT_FRACTION = 0.9  # of a request's time limit; remaining alerts are left to the next notification
 
 
 class FiredAlert(Message):
@@ -44,7 +44,7 @@ class FiredAlert(Message):
 
     @property
     def identity(self) -> str:
-        """The same in each reminder, and from each Alertmanager of a cluster."""
+        """An id that is the same in each repetition of the alert, and from each replica of Alertmanager."""
         return f"{self.fingerprint or self._digest()}@{self.starts_at}"
 
     def _digest(self) -> str:
@@ -59,14 +59,14 @@ class AlertGroup(Message):
     truncated_alerts: int = Field(default=0, alias="truncatedAlerts")
 
 
-class AlertsActed(Message):
+class AlertResults(Message):
     """The result for each alert, in the order of the request."""
 
-    alerts: list[Acted]
+    alerts: list[AlertResult]
 
 
 def read(body: bytes) -> AlertGroup:
-    """Only the fields above are read: a group may have many thousand alerts."""
+    """Parse a notification. Only the fields of `AlertGroup` are read, because a group may have thousands of alerts."""
     try:
         return AlertGroup.model_validate_json(body)
     except ValidationError as error:
@@ -75,8 +75,8 @@ def read(body: bytes) -> AlertGroup:
 
 
 @dataclass
-class Incident:
-    """The alerts of one user cluster in a group, by their number in it; `services` are those for its admin cluster."""
+class UserClusterAlerts:
+    """The alerts of one user cluster in a notification, by their index; `services` are for its admin cluster."""
 
     services: Services
     firing: dict[int, Alert] = field(default_factory=dict)
@@ -84,23 +84,23 @@ class Incident:
 
     @property
     def identity(self) -> Hashable:
-        """The same for the same alerts, wherever they stand in the group."""
+        """A key that is equal for the same alerts, whatever their indexes in the notification are."""
         both = (self.firing.values(), self.resolved.values())
         return self.services.admin_cluster, *(
             tuple((alert.user_cluster, alert.identity) for alert in some) for some in both
         )
 
 
-async def receive(services: Services, caller: Caller, group: AlertGroup) -> AlertsActed:
+async def receive(services: Services, caller: Caller, group: AlertGroup) -> AlertResults:
     """Handle the alerts of each user cluster together, and several user clusters at a time.
 
-    503 if the time is over before all are handled: the next notification goes on from there.
+    Responds with 503 if the time limit passes before all are handled; the next notification continues with the rest.
     """
-    until = time.monotonic() + PART_OF_THE_TIME * services.settings.request_seconds
-    acted, incidents = _sort(services, group)
-    if len(incidents) > MOST_USER_CLUSTERS:
+    until = time.monotonic() + TIME_LIMIT_FRACTION * services.settings.request_seconds
+    results, incidents = _group_by_user_cluster(services, group)
+    if len(incidents) > MAX_USER_CLUSTERS:
         raise _too_many(len(incidents))
-    left, handled = list(incidents), dict[Hashable, list[Acted]]()
+    left, handled = list(incidents), dict[Hashable, list[AlertResult]]()
 
     async def handle_some() -> None:
         while left and time.monotonic() < until:
@@ -113,37 +113,39 @@ async def receive(services: Services, caller: Caller, group: AlertGroup) -> Aler
         done = f"{len(handled)} of {len(incidents)} user clusters"
         raise unavailable(f"only {done} were handled in time; send the same alerts again for the others")
     for identity, incident in incidents.items():
-        acted |= zip([*incident.firing, *incident.resolved], handled[identity], strict=True)
-    return AlertsActed(alerts=[acted[number] for number in range(len(group.alerts))])
+        results |= zip([*incident.firing, *incident.resolved], handled[identity], strict=True)
+    return AlertResults(alerts=[results[number] for number in range(len(group.alerts))])
 
 
 def _too_many(user_clusters: int) -> Problem:
-    """Sent again, it would have no end; Alertmanager drops it and logs this text."""
+    """The 413 for a notification that no retry could finish; Alertmanager drops it and logs this message."""
     return Problem(
         HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
         "too-large",
-        f"these alerts are about {user_clusters} user clusters, and one notification may have {MOST_USER_CLUSTERS}:"
+        f"these alerts are about {user_clusters} user clusters, and one notification may have {MAX_USER_CLUSTERS}:"
         " let Alertmanager group by namespace (group_by: [namespace])",
     )
 
 
-def _sort(services: Services, group: AlertGroup) -> tuple[dict[int, Acted], dict[Hashable, Incident]]:
-    """The results for alerts that are not about a user cluster's etcd, and the incidents of the others."""
+def _group_by_user_cluster(
+    services: Services, group: AlertGroup
+) -> tuple[dict[int, AlertResult], dict[Hashable, UserClusterAlerts]]:
+    """Return the results of the alerts that are ignored, and the other alerts grouped by user cluster."""
     settings = services.settings
     names = LabelNames(settings.alert_user_cluster_label, settings.alert_replica_label, services.stateful_set)
-    acted: dict[int, Acted] = {}
-    incidents: dict[tuple[str, str], Incident] = {}
+    results: dict[int, AlertResult] = {}
+    incidents: dict[tuple[str, str], UserClusterAlerts] = {}
     for number, fired in enumerate(group.alerts):
         try:
             subject = subject_of_labels(fired.labels, names)
             of = alerts.services_of(services, fired.labels.get(settings.alert_admin_cluster_label))
         except NotAboutEtcd as why:
-            acted[number] = alerts.ignored(services, SOURCE, fired.identity, str(why))
+            results[number] = alerts.ignored(services, SOURCE, fired.identity, str(why))
             continue
-        incident = incidents.setdefault((of.admin_cluster, subject.user_cluster), Incident(of))
+        incident = incidents.setdefault((of.admin_cluster, subject.user_cluster), UserClusterAlerts(of))
         same = incident.firing if fired.status == "firing" else incident.resolved
         same[number] = _alert(fired, subject, of.admin_cluster)
-    return acted, {incident.identity: incident for incident in incidents.values()}
+    return results, {incident.identity: incident for incident in incidents.values()}
 
 
 def _alert(fired: FiredAlert, subject: Subject, admin_cluster: str) -> Alert:
@@ -161,25 +163,27 @@ def _alert(fired: FiredAlert, subject: Subject, admin_cluster: str) -> Alert:
     )
 
 
-async def _handle_once(caller: Caller, incident: Incident, *, is_over: bool) -> list[Acted]:
-    """Alerts that this process has handled before get the same answer."""
+async def _handle_once(caller: Caller, incident: UserClusterAlerts, *, is_over: bool) -> list[AlertResult]:
+    """Handle the alerts, or return the cached results if this process has handled them before."""
     services = incident.services
-    repetitions = repetitions_in(services.audit)
-    results = repetitions.results(incident.identity)
+    cache = result_cache_of(services.audit)
+    results = cache.results(incident.identity)
     if results is None:
         results = await _handle(services, caller, incident, is_over=is_over)
-        repetitions.keep(incident.identity, results)
+        cache.keep(incident.identity, results)
     else:
         for each in results:
             services.metrics.alerts.labels(SOURCE, each.result).inc()
     return results
 
 
-async def _handle(services: Services, caller: Caller, incident: Incident, *, is_over: bool) -> list[Acted]:
-    """The results for those that fire, then for those that do not any more."""
-    acted: list[Acted] = []
+async def _handle(
+    services: Services, caller: Caller, incident: UserClusterAlerts, *, is_over: bool
+) -> list[AlertResult]:
+    """Return the results of the firing alerts, followed by those of the resolved alerts."""
+    results: list[AlertResult] = []
     if firing := list(incident.firing.values()):
-        acted += await alerts.handle_firing(services, caller, firing)
+        results += await alerts.handle_firing(services, caller, firing)
     if resolved := list(incident.resolved.values()):
-        acted += await alerts.handle_resolved(services, caller, resolved, is_over=is_over)
-    return acted
+        results += await alerts.handle_resolved(services, caller, resolved, is_over=is_over)
+    return results

@@ -1,8 +1,8 @@
-"""Starts what alerts may start: a plan, or a replacement that waits for approval.
+"""Turns alerts into runs: an alert starts either a plan or a replacement that waits for approval.
 
 One incident of a user cluster starts one run, however many alerts it has, and however often and to however many API
-processes they are sent, even after that run has ended. The end of an alert is recorded in the audit and changes
-nothing else.
+processes they are sent, even after that run has ended. A resolved alert is recorded in the audit and changes nothing
+else.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from replace_etcd.api.idempotent_start import Key, start
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services
 from replace_etcd.api.settings import AlertAction
-from replace_etcd.audit.store import AuditStore, AuditUnavailable, Remembered
+from replace_etcd.audit.store import AuditStore, AuditUnavailable, KeyEntry
 from replace_etcd.models import Message
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.request import NOT_WRITABLE, ReplacementRequest
@@ -36,7 +36,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Alert:
-    """An alert of any source; a repetition has the same `identity`, a later alert for the same cause another."""
+    """An alert from any source.
+
+    A repetition has the same `identity`; a later alert for the same cause has a new one.
+    """
 
     source: str
     identity: str
@@ -50,25 +53,28 @@ class Alert:
 
     @property
     def key(self) -> Key:
-        """Depends only on the identity, because a repetition may have a different text."""
+        """The alert's idempotency key.
+
+        It depends only on the identity, because a repetition may have a different text.
+        """
         digest = hashlib.sha256(self.identity.encode()).hexdigest()
         return Key(f"{prefix_of('', self.admin_cluster)}alert/{self.source}/{digest}", OWNER, digest)
 
 
-class Acted(Message):
+class AlertResult(Message):
     """The result for one alert."""
 
     alert: str
     result: str = Field(
         description="started or repeated: this incident has the run `replacement`; already_runs or under_way: another"
-        " one of the user cluster runs, or is being started; noted: the end of an alert; ignored: `detail` says why"
+        " run of the user cluster is running or starting; noted: the alert is resolved; ignored: `detail` says why"
     )
     replacement: str | None = None
     detail: str = ""
 
 
 def services_of(services: Services, admin_cluster: str | None) -> Services:
-    """The services for the admin cluster that an alert names; an API without names takes no notice of it."""
+    """The services for the admin cluster that an alert names; the name is ignored if the API has no named ones."""
     if not services.task_queues:
         return services
     try:
@@ -77,27 +83,30 @@ def services_of(services: Services, admin_cluster: str | None) -> Services:
         raise NotAboutEtcd(problem.detail) from None
 
 
-async def handle_firing(services: Services, caller: Caller, alerts: Sequence[Alert]) -> list[Acted]:
+async def handle_firing(services: Services, caller: Caller, alerts: Sequence[Alert]) -> list[AlertResult]:
     """Start a run for the alerts of one user cluster, unless they, or others of the same incident, have started one.
 
-    503 if Temporal or the database does not answer, so that they are sent again.
+    Responds with 503 if Temporal or the audit database does not answer, so that the alerts are sent again.
     """
     known = await recall(services, alerts)  # without the database, each repetition would start another plan
-    acted = {
-        identity: Acted(alert=identity, result="repeated", replacement=run.run_id)
+    results = {
+        identity: AlertResult(alert=identity, result="repeated", replacement=run.run_id)
         for identity, run in known.items()
     }
     if new := [alert for alert in alerts if alert.identity not in known]:
-        acted |= {each.alert: each for each in await _handle_new(services, caller, new)}
-    return [_counted(services, alert, acted[alert.identity]) for alert in alerts]
+        results |= {each.alert: each for each in await _handle_new(services, caller, new)}
+    return [_counted(services, alert, results[alert.identity]) for alert in alerts]
 
 
 async def handle_resolved(
     services: Services, caller: Caller, alerts: Sequence[Alert], *, is_over: bool = True
-) -> list[Acted]:
-    """Record the end of alerts of one user cluster in the audit of their run; `is_over` if none of them still fires."""
+) -> list[AlertResult]:
+    """Record resolved alerts of one user cluster in the audit of their run.
+
+    `is_over` means that no alert of the user cluster is still firing.
+    """
     known = await recall(services, alerts)
-    # An alert that Alertmanager had cut off while it fired belongs to the run of the others.
+    # An alert that Alertmanager truncated from the firing notification belongs to the run of the other alerts.
     others = next(iter(known.values()), None)
     runs = {alert.identity: known.get(alert.identity, others) for alert in alerts}
     structlog.get_logger().info(
@@ -116,16 +125,16 @@ async def handle_resolved(
     return [_counted(services, alert, _noted(alert, runs[alert.identity])) for alert in alerts]
 
 
-def ignored(services: Services, source: str, alert: str, why: str) -> Acted:
+def ignored(services: Services, source: str, alert: str, why: str) -> AlertResult:
     """The result for an alert that starts nothing."""
     services.metrics.alerts.labels(source, "ignored").inc()
-    return Acted(alert=alert, result="ignored", detail=why)
+    return AlertResult(alert=alert, result="ignored", detail=why)
 
 
-async def recall(services: Services, alerts: Sequence[Alert]) -> dict[str, Remembered]:
+async def recall(services: Services, alerts: Sequence[Alert]) -> dict[str, KeyEntry]:
     """The runs of alerts that were sent before, by the identity of the alert."""
 
-    def read(store: AuditStore) -> dict[str, Remembered]:
+    def read(store: AuditStore) -> dict[str, KeyEntry]:
         found = {alert.identity: store.recall(alert.key.text) for alert in alerts}
         return {identity: run for identity, run in found.items() if run is not None and run.run_id}
 
@@ -133,20 +142,20 @@ async def recall(services: Services, alerts: Sequence[Alert]) -> dict[str, Remem
 
 
 async def ask(services: Services, question: Callable[[AuditStore], T]) -> T:
-    """Ask the audit database; 503 if it does not answer."""
+    """Call the audit store; responds with 503 if the database does not answer."""
     try:
         return await services.audit.ask(question)
     except AuditUnavailable as error:
         raise unavailable(str(error)) from error
 
 
-async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert]) -> list[Acted]:
-    """Alerts that were never sent before: they belong to the present incident of the user cluster, or begin one."""
+async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert]) -> list[AlertResult]:
+    """Handle alerts that arrive for the first time: they join the user cluster's current incident, or begin one."""
     try:
         request = _request(services, alerts)
     except ValidationError as error:
         fields = ", ".join(str(problem["loc"][0]) for problem in error.errors() if problem["loc"])
-        return _all(alerts, Acted(alert="", result="ignored", detail=f"invalid: {fields}"))
+        return _all(alerts, AlertResult(alert="", result="ignored", detail=f"invalid: {fields}"))
     incident = await ask(
         services,
         lambda store: incidents.find(
@@ -160,7 +169,7 @@ async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert
     if incident.is_replaced_now:
         detail = f"{incident.workflow_id} is already running; follow it, or abort it"
         return _all(
-            alerts, Acted(alert="", result="already_runs", replacement=incident.run_id, detail=detail)
+            alerts, AlertResult(alert="", result="already_runs", replacement=incident.run_id, detail=detail)
         )
     if incident.run_id is None:
         return await _start(services, caller, alerts, request, incident.key)
@@ -169,8 +178,8 @@ async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert
 
 async def _start(
     services: Services, caller: Caller, alerts: Sequence[Alert], request: ReplacementRequest, key: Key
-) -> list[Acted]:
-    """Of the alerts that start a run together, the first one counts as the one that did."""
+) -> list[AlertResult]:
+    """Start the run for these alerts; the first alert gets the result `started`, the others `repeated`."""
     try:
         started = await start(services, request, caller, key)
     except Problem as problem:
@@ -178,31 +187,33 @@ async def _start(
             raise
         result = "already_runs" if problem.kind == "already-runs" else "under_way"
         running = problem.more.get("replacement")
-        return _all(alerts, Acted(alert="", result=result, replacement=running, detail=problem.detail))
+        return _all(alerts, AlertResult(alert="", result=result, replacement=running, detail=problem.detail))
     first, *others = await _join(services, alerts, started.workflow_id, started.run_id)
     return [first if started.repeated else first.model_copy(update={"result": "started"}), *others]
 
 
-async def _join(services: Services, alerts: Sequence[Alert], workflow_id: str, run_id: str) -> list[Acted]:
-    """Remember the run of each alert, so that its repetitions and its end find it."""
+async def _join(
+    services: Services, alerts: Sequence[Alert], workflow_id: str, run_id: str
+) -> list[AlertResult]:
+    """Store the run of each alert, so that the run is found when the alert is repeated or resolved."""
 
     def write(store: AuditStore) -> None:
         for key in (alert.key for alert in alerts):
             store.remember(key.text, key.owner, key.digest, workflow_id, run_id)
 
     await ask(services, write)
-    return _all(alerts, Acted(alert="", result="repeated", replacement=run_id))
+    return _all(alerts, AlertResult(alert="", result="repeated", replacement=run_id))
 
 
-def _all(alerts: Sequence[Alert], acted: Acted) -> list[Acted]:
-    return [acted.model_copy(update={"alert": alert.identity}) for alert in alerts]
+def _all(alerts: Sequence[Alert], result: AlertResult) -> list[AlertResult]:
+    return [result.model_copy(update={"alert": alert.identity}) for alert in alerts]
 
 
-def _noted(alert: Alert, run: Remembered | None) -> Acted:
-    return Acted(alert=alert.identity, result="noted", replacement=run.run_id if run else None)
+def _noted(alert: Alert, run: KeyEntry | None) -> AlertResult:
+    return AlertResult(alert=alert.identity, result="noted", replacement=run.run_id if run else None)
 
 
-def _resolved_event(alert: Alert, run: Remembered, caller: Caller, *, is_over: bool) -> AuditEvent:
+def _resolved_event(alert: Alert, run: KeyEntry, caller: Caller, *, is_over: bool) -> AuditEvent:
     return AuditEvent(
         run_id=run.run_id or "",
         workflow_id=run.workflow_id,
@@ -216,7 +227,11 @@ def _resolved_event(alert: Alert, run: Remembered, caller: Caller, *, is_over: b
 
 
 def _request(services: Services, alerts: Sequence[Alert]) -> ReplacementRequest:
-    """The failed pod and the StatefulSet are named only if all alerts that name one agree; else the plan finds them."""
+    """Build the replacement request for the alerts of one user cluster.
+
+    The failed pod and the StatefulSet are set only if all alerts that name one agree; otherwise the preflight finds
+    them.
+    """
     needs_approval = services.settings.alert_action is AlertAction.REQUIRE_APPROVAL
     mode = {"require_approval": True} if needs_approval else {"dry_run": True}
     replicas = {alert.replica for alert in alerts if alert.replica}
@@ -235,10 +250,10 @@ def _request(services: Services, alerts: Sequence[Alert]) -> ReplacementRequest:
 
 
 def _printable(text: str) -> str:
-    """The text as the model accepts it: without control characters, and not too long."""
+    """The text as `ReplacementRequest` accepts it: without control characters, and at most 1000 characters long."""
     return re.sub(f"[{NOT_WRITABLE}]", " ", text)[:1000]
 
 
-def _counted(services: Services, alert: Alert, acted: Acted) -> Acted:
-    services.metrics.alerts.labels(alert.source, acted.result).inc()
-    return acted
+def _counted(services: Services, alert: Alert, result: AlertResult) -> AlertResult:
+    services.metrics.alerts.labels(alert.source, result.result).inc()
+    return result

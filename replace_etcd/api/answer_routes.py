@@ -1,6 +1,7 @@
-"""Answers of people to a running replacement: approve, decline, resolve, abort, confirm that a node is down.
+"""Sends an operator's answer to a running replacement: approve, decline, resolve, abort, or confirm-node-down.
 
-The token says who answers. Temporal keeps no trace of a rejected answer, so the audit records it.
+The answer is attributed to the name of the token. Temporal keeps no trace of a rejected answer, so the audit records
+it.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from pydantic import Field
 
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Caller
-from replace_etcd.api.lookup import Found
+from replace_etcd.api.lookup import FoundRun
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable
@@ -20,7 +21,7 @@ from replace_etcd.models import Input, Message
 from replace_etcd.models.request import Approval, Choice, FreeText, Resolution, SignedReason, Who
 from replace_etcd.temporal import replacements, search_attributes
 
-IGNORED = "ignored: it is always the name of the token"
+IGNORED = "ignored: the name of the token is always used"
 
 
 class ApprovalBody(Input):
@@ -30,21 +31,21 @@ class ApprovalBody(Input):
     approver: Who | None = Field(default=None, description=IGNORED)
 
 
-class Reason(Input):
+class ReasonBody(Input):
     """The body of abort and confirm-node-down."""
 
     reason: FreeText = ""
     by: Who | None = Field(default=None, description=IGNORED)
 
 
-class Decision(Reason):
+class ResolveBody(ReasonBody):
     """The body of resolve."""
 
     choice: Choice
 
 
-class Answered(Message):
-    """An answer that the replacement has accepted."""
+class AnswerResponse(Message):
+    """The response to an answer that the replacement has accepted."""
 
     replacement: str
     answer: str = Field(examples=["approve"])
@@ -53,7 +54,7 @@ class Answered(Message):
 
 async def decide(
     services: Services, name: str, caller: Caller, *, update: str, verdict: ApprovalBody
-) -> Answered:
+) -> AnswerResponse:
     """Approve or decline; whoever requested a replacement cannot approve it."""
     found = await lookup.find(services, name)
     argument = Approval(approver=caller.name, comment=verdict.comment)
@@ -64,23 +65,27 @@ async def decide(
     return await _send(services, found, caller, update, argument)
 
 
-async def answer(services: Services, name: str, caller: Caller, update: str, body: Reason) -> Answered:
+async def answer(
+    services: Services, name: str, caller: Caller, update: str, body: ReasonBody
+) -> AnswerResponse:
     """Abort, resolve, or confirm that the node is down."""
     found = await lookup.find(services, name)
     argument: Input = SignedReason(by=caller.name, reason=body.reason)
-    if isinstance(body, Decision):
+    if isinstance(body, ResolveBody):
         argument = Resolution(choice=body.choice, by=caller.name, reason=body.reason)
     return await _send(services, found, caller, update, argument)
 
 
-def _requested_by(found: Found) -> str | None:
-    """From the run itself, or from the audit if the run has not begun."""
+def _requested_by(found: FoundRun) -> str | None:
+    """Who requested the run: from its search attributes, or from the audit if no worker has begun the run."""
     described = found.described
     by = described.typed_search_attributes.get(search_attributes.REQUESTED_BY) if described else None
-    return by or (found.story.replacement.requested_by if found.story else None)
+    return by or (found.details.replacement.requested_by if found.details else None)
 
 
-async def _send(services: Services, found: Found, caller: Caller, update: str, argument: Input) -> Answered:
+async def _send(
+    services: Services, found: FoundRun, caller: Caller, update: str, argument: Input
+) -> AnswerResponse:
     run = replacements.handle(services.client, found.workflow_id, found.run_id)
     timeout = timedelta(seconds=services.settings.answer_seconds)
     try:
@@ -90,11 +95,15 @@ async def _send(services: Services, found: Found, caller: Caller, update: str, a
         await _record_rejected(services, found, update, argument, str(error))
         raise Problem(409, "not-taken", str(error), replacement=found.run_id) from None
     except TimeoutError as error:
-        raise unavailable(f"{error}, but one may still accept it; check before you repeat it") from None
-    return Answered(replacement=found.run_id, answer=update, by=caller.name)
+        raise unavailable(
+            f"{error}, but a worker may still accept it; check the replacement before you retry"
+        ) from None
+    return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name)
 
 
-async def _record_rejected(services: Services, found: Found, update: str, argument: Input, why: str) -> None:
+async def _record_rejected(
+    services: Services, found: FoundRun, update: str, argument: Input, why: str
+) -> None:
     said = argument.model_dump(mode="json")
     by = str(said.get("by") or said.get("approver"))
     try:

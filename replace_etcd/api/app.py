@@ -72,7 +72,7 @@ def _handle_errors(app: FastAPI) -> None:
 
 
 def invalid_input(error: RequestValidationError) -> Problem:
-    """Each invalid field with its reason, but not with its value, which may be a secret."""
+    """A 400 or 422 that lists each invalid field with the reason, but not its value, which may be a secret."""
     errors = error.errors()
     if any(each["type"] == "json_invalid" for each in errors):
         return Problem(400, "not-json", "the body is not JSON")
@@ -84,7 +84,7 @@ def invalid_input(error: RequestValidationError) -> Problem:
 
 
 def _describe_problems(app: FastAPI) -> None:
-    """Replace FastAPI's description of invalid input, which this API never sends."""
+    """In the OpenAPI description, replace FastAPI's validation errors, which this API never sends, with problems."""
     original = app.openapi
 
     def openapi() -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Who sends a request, and whether the roles of their token allow it."""
+"""Authenticates the sender of a request by its token, and checks that the token's roles allow the route."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ REALM = 'realm="replace-etcd", charset="UTF-8"'
 
 @dataclass(frozen=True)
 class Caller:
-    """Who sends a request, by their token."""
+    """The sender of a request, identified by its token."""
 
     name: str
     token: Token
 
 
 def authenticate(scope: Scope, tokens: TokenFile) -> Caller | None:
-    """The owner of the token in the request; None without a valid one."""
+    """The owner of the token in the request; None if the request has no valid token."""
     secret = _secret(Headers(scope=scope), scope)
     token = tokens.find(secret) if secret else None
     return Caller(token.name, token) if token else None
@@ -41,8 +41,8 @@ def authenticate(scope: Scope, tokens: TokenFile) -> Caller | None:
 def _secret(headers: Headers, scope: Scope) -> str | None:
     """The bearer token, or the password of a browser.
 
-    A browser also sends the password when another site makes the request, so it is accepted only for reading pages, and
-    by the codec, which changes nothing and whose answers no other site than the Web UI can read.
+    A browser also sends the password when another site makes the request. So the password is accepted only for reading
+    pages, and for the codec, which changes nothing and whose responses only the Web UI can read.
     """
     scheme, _, value = headers.get("authorization", "").partition(" ")
     if scheme.lower() == "bearer":
@@ -57,7 +57,7 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
 
 
 def unauthenticated(path: str) -> Problem:
-    """401, with the way to authenticate."""
+    """A 401 that says how to authenticate for this path."""
     if _is_page(path):
         detail, scheme = "use a token with the role read as the password", "Basic"
     else:
@@ -66,7 +66,7 @@ def unauthenticated(path: str) -> Problem:
 
 
 def is_codec(path: str) -> bool:
-    """Whether it belongs to the codec server."""
+    """Whether the path belongs to the codec server."""
     return path.startswith(f"{CODEC}/")
 
 

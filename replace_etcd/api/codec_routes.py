@@ -1,7 +1,7 @@
 """`/v1/codec`: encrypts and decrypts payloads for Temporal's Web UI and the `temporal` CLI, as their codec server.
 
-Only a token with the role `decrypt` may use it. A browser lets only the Web UI read the answers, at the addresses in
-`REPLACE_ETCD_API_WEB_UI_ORIGINS`.
+Only a token with the role `decrypt` may use the codec. CORS lets only the Web UI read the responses, at the addresses
+in `REPLACE_ETCD_API_WEB_UI_ORIGINS`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from temporalio.converter import PayloadCodec
 
 from replace_etcd.api.authentication import BEARER_TOKEN, CODEC, Decrypter, is_codec
 from replace_etcd.api.problems import documented
-from replace_etcd.api.services import Given, Services
+from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.temporal.encryption import Encryption
 
 router = APIRouter(
@@ -27,31 +27,31 @@ router = APIRouter(
 
 
 class EncodedPayload(BaseModel):
-    """A payload as Temporal's JSON has it; all values are base64."""
+    """A payload in Temporal's JSON format; all values are base64."""
 
     metadata: dict[str, Base64Bytes] = {}
     data: Base64Bytes = b""
 
 
 class Payloads(BaseModel):
-    """The body of requests and answers alike."""
+    """The body of the codec's requests and responses."""
 
     payloads: list[EncodedPayload]
 
     def read(self) -> list[Payload]:
-        """The payloads for a codec."""
+        """Convert the payloads to the protobuf messages that a codec takes."""
         return [Payload(metadata=each.metadata, data=each.data) for each in self.payloads]
 
 
 @router.post("/decode", summary="Decrypt payloads of Temporal")
-async def decode(services: Given, _caller: Decrypter, body: Payloads) -> Payloads:
-    """Those that are not encrypted stay as they are."""
+async def decode(services: InjectedServices, _caller: Decrypter, body: Payloads) -> Payloads:
+    """Payloads that are not encrypted are returned unchanged."""
     return _answer(await _codec(services).decode(body.read()))
 
 
 @router.post("/encode", summary="Encrypt payloads for Temporal")
-async def encode(services: Given, _caller: Decrypter, body: Payloads) -> Payloads:
-    """For workflows and answers that somebody sends with the Web UI or the `temporal` CLI."""
+async def encode(services: InjectedServices, _caller: Decrypter, body: Payloads) -> Payloads:
+    """Encrypts the input of workflows and updates that are sent with the Web UI or the `temporal` CLI."""
     return _answer(await _codec(services).encode(body.read()))
 
 
@@ -65,7 +65,7 @@ def _answer(payloads: list[Payload]) -> Payloads:
 
 
 class WebUiAccess:
-    """Allows scripts of the Web UI, and of no other site, to use the codec; the rest of the API allows none."""
+    """CORS for the codec: only scripts of the Web UI may call it. No other route allows cross-origin requests."""
 
     def __init__(self, app: ASGIApp, origins: list[str]) -> None:
         self._app = app

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from replace_etcd.api.authentication import BEARER_TOKEN, Reader
 from replace_etcd.api.problems import documented, unavailable
-from replace_etcd.api.services import Given, Services, temporal_errors
+from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.audit import page
 from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Survey, SurveyRequest
 from replace_etcd.settings import AdminClusterName
@@ -27,31 +27,35 @@ router = APIRouter(
 page_router = APIRouter(include_in_schema=False, default_response_class=HTMLResponse)
 
 
-class Listing(SurveyRequest):
-    """Its filters, and the admin cluster whose worker is asked."""
+class SurveyQuery(SurveyRequest):
+    """The query of a survey: its filters, and the admin cluster whose worker runs it."""
 
     admin_cluster: AdminClusterName | None = Field(
-        default=None, description="which one, if the API serves several"
+        default=None, description="the admin cluster to survey, if the API serves several"
     )
 
 
 @router.get("", summary="List every etcd with its members' health, the most endangered first")
-async def listing(services: Given, _caller: Reader, query: Annotated[Listing, Query()]) -> Survey:
-    """The worker reads it from Kubernetes for each request; with hundreds of etcd, this takes some seconds."""
+async def listing(
+    services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
+) -> Survey:
+    """The worker reads the health from Kubernetes for each request; hundreds of etcd clusters take some seconds."""
     return await survey(services.of(query.admin_cluster), query)
 
 
 @page_router.get("/etcd-clusters")
-async def survey_page(services: Given, _caller: Reader, query: Annotated[Listing, Query()]) -> str:
-    """The same for a browser; without a default it begins with the first admin cluster."""
+async def survey_page(
+    services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
+) -> str:
+    """The survey as an HTML page; it shows the first admin cluster if none is requested and there is no default."""
     chosen = services.of(
         query.admin_cluster or services.admin_cluster or next(iter(services.task_queues), None)
     )
     return page.survey_page(await survey(chosen, query), chosen.admin_cluster, services.task_queues)
 
 
-async def survey(services: Services, query: Listing) -> Survey:
-    """Ask the worker; 503 if none answers."""
+async def survey(services: Services, query: SurveyQuery) -> Survey:
+    """Run a survey on the worker; responds with 503 if no worker answers."""
     request = SurveyRequest.model_validate(query.model_dump(exclude={"admin_cluster"}))
     async with temporal_errors():
         if not await replacements.has_worker(services.client, services.task_queue):

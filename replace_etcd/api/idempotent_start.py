@@ -1,8 +1,8 @@
 """Starts a replacement once for each key, however often and to however many API processes a request is sent.
 
-Temporal refuses a second run only while the first one is running. So the audit database keeps the run of each key: the
-key is claimed before the start, and the run has it in its memo. If a process dies in between, or gets no answer from
-Temporal, the next request with that key takes over the claim and finds the run by its memo.
+Temporal refuses a second run only while the first one is running. So the audit database stores the run of each
+idempotency key: the key is claimed before the start, and is written into the run's memo. If a process dies in between,
+or gets no response from Temporal, the next request with that key takes over the claim and finds the run by its memo.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services, temporal_errors
-from replace_etcd.audit.store import AuditStore, AuditUnavailable, KeyConflict, Remembered
+from replace_etcd.audit.store import AuditStore, AuditUnavailable, KeyConflict, KeyEntry
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
@@ -43,7 +43,7 @@ class Key:
 
 
 @dataclass(frozen=True)
-class Started:
+class StartResult:
     """The run of a request; `repeated` if an earlier request started it."""
 
     workflow_id: str
@@ -52,7 +52,7 @@ class Started:
     warnings: list[str] = field(default_factory=list)
 
 
-class AlreadyRuns(Problem):
+class AlreadyRunningProblem(Problem):
     """409: another replacement of this user cluster is running."""
 
     def __init__(self, services: Services, error: replacements.AlreadyRuns) -> None:
@@ -68,7 +68,11 @@ class AlreadyRuns(Problem):
 def key_of(
     request: ReplacementRequest, caller: Caller, given: str | None, admin_cluster: str = ""
 ) -> Key | None:
-    """The key of the request: the caller's own, else that of the incident, which all callers share."""
+    """The idempotency key of a request.
+
+    It is the key that the caller gave, or else a key for the incident, which all callers share; None if the request has
+    neither.
+    """
     digest, prefix = _digest(request), prefix_of("", admin_cluster)
     if given is not None:
         return Key(f"{prefix}key/{caller.name}/{given}", caller.name, digest)
@@ -80,12 +84,14 @@ def key_of(
 
 
 def _digest(request: ReplacementRequest) -> str:
-    """Without `requested_by`, since a colleague may repeat the request."""
+    """A hash of the request without `requested_by`, because a colleague may repeat the request."""
     fields = {name: value for name, value in replacements.payload(request).items() if name != "requested_by"}
     return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()
 
 
-async def start(services: Services, request: ReplacementRequest, caller: Caller, key: Key | None) -> Started:
+async def start(
+    services: Services, request: ReplacementRequest, caller: Caller, key: Key | None
+) -> StartResult:
     """Start the replacement, or find the run that this key has started; a refused start does not use up the key."""
     fields = replacements.payload(request) | {"requested_by": caller.name}
     request = ReplacementRequest.model_validate(fields)
@@ -101,7 +107,7 @@ async def start(services: Services, request: ReplacementRequest, caller: Caller,
 
 
 async def worker_warnings(services: Services) -> list[str]:
-    """Why a run that was started may not make progress; an error here does not fail the start."""
+    """Warnings that a started run may not progress for lack of a worker; an error here does not fail the start."""
     try:
         if not await replacements.has_worker(services.client, services.task_queue):
             return [replacements.no_worker(services.task_queue)]
@@ -112,7 +118,7 @@ async def worker_warnings(services: Services) -> list[str]:
     return []
 
 
-async def _start_once(services: Services, request: ReplacementRequest, key: Key | None) -> Started:
+async def _start_once(services: Services, request: ReplacementRequest, key: Key | None) -> StartResult:
     workflow_id = replacements.workflow_id(request, services.admin_cluster)
     if key is None:
         return await _start(services, request, workflow_id, None)
@@ -122,14 +128,14 @@ async def _start_once(services: Services, request: ReplacementRequest, key: Key 
         # A replacement must not wait for the audit database; while it runs, Temporal still refuses a second one.
         started = await _start(services, request, workflow_id, key)
         warning = f"{error}. This key is not stored: repeating the request after the run has ended starts another one"
-        return Started(started.workflow_id, started.run_id, started.repeated, [warning])
+        return StartResult(started.workflow_id, started.run_id, started.repeated, [warning])
     if claim.run_id is not None:
-        return Started(claim.workflow_id, claim.run_id, repeated=True)
+        return StartResult(claim.workflow_id, claim.run_id, repeated=True)
     return await _start_claimed(services, request, key, claim)
 
 
-async def _claim(services: Services, key: Key, workflow_id: str) -> Remembered:
-    """Claim the key, or get its run; while another process starts that run, wait for it."""
+async def _claim(services: Services, key: Key, workflow_id: str) -> KeyEntry:
+    """Claim the key, or return the run that it has started; wait while another process is starting that run."""
     deadline = time.monotonic() + OTHER_START_TIMEOUT_SECONDS
     while True:
         try:
@@ -140,7 +146,7 @@ async def _claim(services: Services, key: Key, workflow_id: str) -> Remembered:
             raise Problem(
                 422,
                 "key-reused",
-                "this Idempotency-Key or incident was already used for a different request: repeat that one"
+                "this Idempotency-Key or incident was already used for a different request: repeat that request"
                 " unchanged, or send a new Idempotency-Key",
             ) from None
         if claim.is_ours or claim.run_id is not None:
@@ -156,15 +162,15 @@ async def _claim(services: Services, key: Key, workflow_id: str) -> Remembered:
 
 
 async def _start_claimed(
-    services: Services, request: ReplacementRequest, key: Key, claim: Remembered
-) -> Started:
+    services: Services, request: ReplacementRequest, key: Key, claim: KeyEntry
+) -> StartResult:
     try:
         if claim.taken_over and (run_id := await _find_older_run(services, claim.workflow_id, key)):
-            started = Started(claim.workflow_id, run_id, repeated=True)
+            started = StartResult(claim.workflow_id, run_id, repeated=True)
         else:
             is_new = request.dry_run and not claim.taken_over
             started = await _start(services, request, claim.workflow_id, key, is_new=is_new)
-    except AlreadyRuns:
+    except AlreadyRunningProblem:
         await _try_to_store(services, "a key stays claimed", lambda store: store.release(key.text))
         raise
     except BaseException:  # a cancel, too: Temporal may have received the start
@@ -185,10 +191,10 @@ async def _start(
     key: Key | None,
     *,
     is_new: bool = False,
-) -> Started:
+) -> StartResult:
     """Start the run, unless this key has already started the newest run of the workflow id.
 
-    `is_new`: nobody has used the workflow id before, as with each new plan.
+    `is_new` means that the workflow id has never been used, as for each new plan, so there is no run to search for.
     """
     async with temporal_errors():
         if (
@@ -196,7 +202,7 @@ async def _start(
             and not is_new
             and (run_id := await _find_newest_run(services.client, workflow_id, key))
         ):
-            return Started(workflow_id, run_id, repeated=True)
+            return StartResult(workflow_id, run_id, repeated=True)
         try:
             run = await replacements.start(
                 services.client,
@@ -207,9 +213,9 @@ async def _start(
             )
         except replacements.AlreadyRuns as error:
             if key is not None and (run_id := await _find_newest_run(services.client, workflow_id, key)):
-                return Started(workflow_id, run_id, repeated=True)
-            raise AlreadyRuns(services, error) from None
-        return Started(workflow_id, run.run_id or "")
+                return StartResult(workflow_id, run_id, repeated=True)
+            raise AlreadyRunningProblem(services, error) from None
+        return StartResult(workflow_id, run.run_id or "")
 
 
 async def _find_newest_run(client: Client, workflow_id: str, key: Key) -> str | None:
@@ -224,7 +230,7 @@ async def _find_newest_run(client: Client, workflow_id: str, key: Key) -> str | 
 
 
 async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str | None:
-    """A run that this key started and that newer runs have followed."""
+    """Search all runs of the workflow id, not only the newest, for the run that this key started."""
     async with temporal_errors():
         async for run in services.client.list_workflows(f"WorkflowId = '{workflow_id}'"):
             if (await run.memo()).get(MEMO) == key.text:
@@ -233,9 +239,9 @@ async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str
 
 
 async def _record_request(
-    services: Services, request: ReplacementRequest, caller: Caller, key: Key | None, started: Started
+    services: Services, request: ReplacementRequest, caller: Caller, key: Key | None, started: StartResult
 ) -> None:
-    """Record who started it, so that the list has the run before a worker takes it."""
+    """Record the request in the audit, so that the run is listed even before a worker picks it up."""
     event = AuditEvent(
         run_id=started.run_id,
         workflow_id=started.workflow_id,
@@ -256,7 +262,7 @@ async def _record_request(
 
 
 async def _try_to_store(services: Services, warning: str, write: Callable[[AuditStore], object]) -> None:
-    """Log the warning if the database does not answer: the run has started, whatever is stored."""
+    """Write to the audit database; if it does not answer, only log the warning: a start does not depend on it."""
     try:
         await services.audit.ask(write)
     except AuditUnavailable as error:

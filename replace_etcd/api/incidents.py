@@ -1,7 +1,7 @@
-"""Finds the run of a user cluster's present incident, so that its later alerts start no other one.
+"""Finds the run of a user cluster's current incident, so that further alerts of that incident start no second run.
 
-One failed member makes several alerts, each after a time of its own, and Alertmanager may send them in several groups.
-A new incident begins when the last one is over, or with an alert that names another pod or another StatefulSet.
+One failed member triggers several alerts, each after its own delay, and Alertmanager may send them in several groups. A
+new incident begins when the previous one is over, or with an alert that names another pod or another StatefulSet.
 """
 
 from __future__ import annotations
@@ -11,20 +11,20 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.api.idempotent_start import Key
-from replace_etcd.audit.store import AuditStore, Remembered
+from replace_etcd.audit.store import AuditStore, KeyEntry
 from replace_etcd.audit.views import view_of
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.admin_clusters import prefix_of
 
 # The rules of kube-prometheus-stack fire between 3 and 20 minutes after the failure.
-LONGEST = timedelta(minutes=30)
+INCIDENT_WINDOW = timedelta(minutes=30)
 IS_OVER = "incident_is_over"
 
 
 @dataclass(frozen=True)
 class Incident:
-    """The key with which its run is started, and that run if there is one."""
+    """An incident of a user cluster: the idempotency key that starts its run, and that run if it exists."""
 
     key: Key
     workflow_id: str = ""
@@ -44,7 +44,7 @@ def find(
     name, found = _latest(store, beginning)
     while found is not None and found.run_id:
         events = store.events_of(found.run_id)
-        if _goes_on(events, replica, stateful_set):
+        if _continues_incident(events, replica, stateful_set):
             view = view_of(events) if events else None
             running = view is not None and not view.dry_run and view.outcome is None
             return Incident(_key(name), found.workflow_id, found.run_id, is_replaced_now=running)
@@ -53,13 +53,16 @@ def find(
     return Incident(_key(name))
 
 
-def _latest(store: AuditStore, prefix: str) -> tuple[str, Remembered | None]:
-    """Keys are numbered by half hours: that of the last one counts until its run is half an hour old."""
+def _latest(store: AuditStore, prefix: str) -> tuple[str, KeyEntry | None]:
+    """The name and the entry of the current incident key.
+
+    Keys are numbered by half hours. The key of the previous half hour stays current until its run is half an hour old.
+    """
     now = datetime.now(UTC)
-    number = int(now.timestamp() // LONGEST.total_seconds())
+    number = int(now.timestamp() // INCIDENT_WINDOW.total_seconds())
     last = f"{prefix}/{number - 1}"
     found = store.recall(last)
-    if found is not None and (found.run_id is None or now - found.claimed_at < LONGEST):
+    if found is not None and (found.run_id is None or now - found.claimed_at < INCIDENT_WINDOW):
         return last, found
     present = f"{prefix}/{number}"
     return present, store.recall(present)
@@ -69,8 +72,12 @@ def _key(name: str) -> Key:
     return Key(name, "alert", "incident")
 
 
-def _goes_on(events: Sequence[AuditEvent], replica: str | None, stateful_set: str | None) -> bool:
-    """Whether a new alert, which may name a pod or its StatefulSet, tells nothing that the run does not know."""
+def _continues_incident(events: Sequence[AuditEvent], replica: str | None, stateful_set: str | None) -> bool:
+    """Whether a new alert continues the incident of this run.
+
+    It does unless the incident is over, the run was refused or has replaced the member, or the alert names another pod
+    or StatefulSet.
+    """
     if not events:
         return True
     view = view_of(events)

@@ -1,7 +1,7 @@
-"""Finds replacements by what a client calls them.
+"""Finds replacements by run id, workflow id or user cluster.
 
-Lists and audits come from the audit database, which keeps them for years. A single run is looked up in Temporal as
-well, which alone knows whether it is still running.
+Lists and audit details come from the audit database, which keeps them for years. A single run is also looked up in
+Temporal, because only Temporal knows whether it is still running.
 """
 
 from __future__ import annotations
@@ -27,22 +27,22 @@ TEMPORAL_TIMEOUT_SECONDS = 5.0
 
 
 @dataclass(frozen=True)
-class Found:
-    """One run, as Temporal describes it and as the audit has it; at least one of both knows it."""
+class FoundRun:
+    """One run, with Temporal's description and the audit's details; at least one of the two is set."""
 
     workflow_id: str
     run_id: str
     described: WorkflowExecutionDescription | None
-    story: ReplacementDetails | None
+    details: ReplacementDetails | None
 
     @property
     def is_running(self) -> bool:
-        """Whether Temporal reports it as running."""
+        """Whether Temporal reports the run as running."""
         return self.described is not None and self.described.status is WorkflowExecutionStatus.RUNNING
 
 
 async def list_page(services: Services, filters: Filters, limit: int, cursor: str | None) -> Page:
-    """A page of the list, by default of all admin clusters."""
+    """One page of the list of replacements, by default of all admin clusters."""
     _check(services, filters)
     try:
         return await services.audit.ask(lambda store: store.list(filters, limit=limit, cursor=cursor))
@@ -53,7 +53,7 @@ async def list_page(services: Services, filters: Filters, limit: int, cursor: st
 
 
 async def find_year(services: Services, number: int, filters: Filters) -> Year:
-    """The replacements of a year."""
+    """The summary of one year's replacements."""
     _check(services, filters)
     try:
         return await services.audit.ask(lambda store: year_of(store, number, filters))
@@ -77,51 +77,52 @@ async def find_table(services: Services, filters: Filters) -> str:
 
 
 def _check(services: Services, filters: Filters) -> None:
-    """Refuse an admin cluster that is not known: nothing would match."""
+    """Refuse a filter for an unknown admin cluster, because no replacement could match it."""
     if filters.admin_cluster:
         services.of(filters.admin_cluster)
 
 
-async def find_story(services: Services, name: str) -> ReplacementDetails:
-    """A replacement in the audit."""
+async def find_details(services: Services, name: str) -> ReplacementDetails:
+    """The details of a replacement from the audit; 404 if the audit does not have it."""
     wanted = name if UUID.fullmatch(name) else replacements.workflow_id_of(name)
     try:
-        story = await services.audit.ask(lambda store: store.show(store.find(wanted) or ""))
+        details = await services.audit.ask(lambda store: store.show(store.find(wanted) or ""))
     except AuditUnavailable as error:
         raise unavailable(str(error)) from error
-    if story is None:
+    if details is None:
         raise not_found(f"the audit has no replacement {name}; GET /v1/replacements lists all")
-    return story
+    return details
 
 
-async def find(services: Services, name: str) -> Found:
+async def find(services: Services, name: str) -> FoundRun:
     """The run with this id, or the newest run of a workflow id or user cluster; 404 if there is none.
 
-    If Temporal does not answer, a run counts as ended only if the audit has its end; otherwise this is 503.
+    If Temporal does not answer, the run is returned only if the audit has recorded its end; otherwise the response is
+    503.
     """
     errors: list[str] = []
-    story = await _find_story(services, name, errors)
-    described = await _describe(services, name, story, errors)
-    if described is not None and (story is None or story.replacement.run_id != described.run_id):
-        story = await _find_story(services, described.run_id, errors)
+    details = await _find_details(services, name, errors)
+    described = await _describe(services, name, details, errors)
+    if described is not None and (details is None or details.replacement.run_id != described.run_id):
+        details = await _find_details(services, described.run_id, errors)
     if described is not None:
-        return Found(described.id, described.run_id, described, story)
-    if story is not None and not (errors and story.replacement.outcome is None):
-        return Found(story.replacement.workflow_id, story.replacement.run_id, None, story)
+        return FoundRun(described.id, described.run_id, described, details)
+    if details is not None and not (errors and details.replacement.outcome is None):
+        return FoundRun(details.replacement.workflow_id, details.replacement.run_id, None, details)
     if errors:
         raise unavailable("; ".join(dict.fromkeys(errors)))
     raise not_found(f"there is no replacement {name}; GET /v1/replacements lists all")
 
 
-def admin_cluster_of(services: Services, found: Found) -> str:
-    """The name of the one whose worker carries out a run that Temporal knows; empty if it has none."""
+def admin_cluster_of(services: Services, found: FoundRun) -> str:
+    """The name of the admin cluster whose worker executes the run; empty if it is unnamed or Temporal lacks the run."""
     task_queue = found.described.task_queue if found.described else None
     return next((name for name, its in services.task_queues.items() if its == task_queue), "")
 
 
-async def _find_story(services: Services, name: str, errors: list[str]) -> ReplacementDetails | None:
+async def _find_details(services: Services, name: str, errors: list[str]) -> ReplacementDetails | None:
     try:
-        return await find_story(services, name)
+        return await find_details(services, name)
     except Problem as problem:
         if problem.status != 404:
             errors.append(problem.detail)
@@ -129,16 +130,16 @@ async def _find_story(services: Services, name: str, errors: list[str]) -> Repla
 
 
 async def _describe(
-    services: Services, name: str, story: ReplacementDetails | None, errors: list[str]
+    services: Services, name: str, details: ReplacementDetails | None, errors: list[str]
 ) -> WorkflowExecutionDescription | None:
-    """The run in Temporal; None for a workflow of another type."""
+    """Temporal's description of the run; None if it is not found, cannot be read, or is not a replacement."""
     run_id = name if UUID.fullmatch(name) else None
     try:
         async with asyncio.timeout(TEMPORAL_TIMEOUT_SECONDS):
             if run_id is None:
                 workflow_id: str | None = replacements.workflow_id_of(name)
-            elif story is not None:
-                workflow_id = story.replacement.workflow_id
+            elif details is not None:
+                workflow_id = details.replacement.workflow_id
             else:
                 workflow_id = await _workflow_of(services, run_id)
             if workflow_id is None:
@@ -152,7 +153,7 @@ async def _describe(
 
 
 async def _workflow_of(services: Services, run_id: str) -> str | None:
-    """The workflow id of a run that is not in the audit."""
+    """Search Temporal for the workflow id of a run that is not in the audit."""
     query = f"WorkflowType = '{replacements.WORKFLOW}' AND RunId = '{run_id}'"
     async for run in services.client.list_workflows(query, limit=1):
         return run.id

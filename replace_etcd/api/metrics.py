@@ -1,6 +1,7 @@
 """Metrics for Prometheus.
 
-Labels are routes, statuses and results, never a name, an id or a path from a request: those would be without limit.
+Labels are routes, statuses and results. A name, an id or a path from a request is never a label, because the number of
+series would be unbounded.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What every request passes before its route: authentication, rate limits, size and time limits of the body.
+"""The middleware that runs before every route: authentication, rate limits, and size and time limits of the body.
 
-It is plain ASGI, so that no body is read before its sender is known, and a body without a Content-Length is limited
-while it arrives.
+It is plain ASGI, so that no body is read before its sender is authenticated, and a body without a Content-Length is
+limited while it arrives.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from replace_etcd.temporal.encryption import CannotDecrypt
 ALERTMANAGER = "/v1/webhooks/alertmanager"
 WEBHOOKS = "/v1/webhooks/"
 ALIVE = "/healthz"
-MAX_CODEC_BYTES = 8_388_608  # Temporal's largest answer has 4 MB, which base64 makes longer
+MAX_CODEC_BYTES = 8_388_608  # Temporal's largest response has 4 MB, and base64 makes it longer
 METHODS_WITH_BODY = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
 SECURITY_HEADERS = {
@@ -66,15 +66,17 @@ class ApiMiddleware:
         except Problem as problem:
             await response.send_problem(problem, scope, receive)
         except TimeoutError:
-            late = unavailable(
+            timeout = unavailable(
                 "the request took too long and may still take effect; check before you repeat it"
             )
-            await response.send_problem(late, scope, receive)
+            await response.send_problem(timeout, scope, receive)
         except CannotDecrypt as error:
             await response.send_problem(unavailable(str(error)), scope, receive)
         except Exception:
             logging.getLogger(__name__).exception("a request failed")
-            defect = Problem(500, "defect", "this is a defect of the API; its log has the details")
+            defect = Problem(
+                500, "defect", "the request failed because of a defect in the API; see the API's log"
+            )
             await response.send_problem(defect, scope, receive)
         finally:
             seconds = time.monotonic() - started
@@ -87,12 +89,12 @@ class ApiMiddleware:
         except Problem as problem:
             self._metrics.turned_away.labels(problem.kind).inc()
             if scope["path"].startswith(WEBHOOKS) and problem.status in TRY_AGAIN:
-                raise _to_be_sent_again(problem) from None
+                raise _as_retryable(problem) from None
             raise
         await self._app(scope, _BufferedBody(body, receive), send)
 
     def _admit(self, scope: Scope) -> None:
-        """Each valid token has its own rate limit; requests without one share that of their address."""
+        """Authenticate the request and apply the rate limit: per token, or per address if there is no valid token."""
         caller = authenticate(scope, self._tokens)
         scope.setdefault("state", {})["caller"] = caller
         seconds = self._seconds_to_wait(caller, scope)
@@ -138,9 +140,9 @@ class ApiMiddleware:
 
 
 class ConnectionLimit:
-    """Answers 503 while too many connections are open.
+    """Responds with 503 while too many connections are open.
 
-    The HTTP server's own answer does not say when to try again, and also tells Kubernetes that the API is not alive.
+    Uvicorn's own limit is not used: its response has no Retry-After, and it would also fail the liveness probe.
     """
 
     def __init__(self, app: ASGIApp, services: Services, is_full: Callable[[], bool]) -> None:
@@ -153,13 +155,15 @@ class ConnectionLimit:
             return
         self._services.metrics.turned_away.labels("too-many-connections").inc()
         response = _Response(send, tls=self._services.settings.tls_certificate is not None)
-        problem = unavailable("too many connections are open; REPLACE_ETCD_API_MAX_CONNECTIONS allows more")
+        problem = unavailable(
+            "too many connections are open; to allow more, raise REPLACE_ETCD_API_MAX_CONNECTIONS"
+        )
         problem.headers["Connection"] = "close"
         await response.send_problem(problem, scope, receive)
 
 
-def _to_be_sent_again(problem: Problem) -> Problem:
-    """Alertmanager and PagerDuty send again only what gets a 5xx, and drop the alert after any 4xx."""
+def _as_retryable(problem: Problem) -> Problem:
+    """Turn the problem into a 503: Alertmanager and PagerDuty retry only after a 5xx, and drop an alert after a 4xx."""
     headers = {"Retry-After": "5"} | problem.headers
     return Problem(HTTPStatus.SERVICE_UNAVAILABLE, problem.kind, problem.detail, headers=headers)
 
@@ -228,7 +232,7 @@ class _Response:
         await self._send(message)
 
     async def send_problem(self, problem: Problem, scope: Scope, receive: Receive) -> None:
-        """Send it, unless a response has started: then closing the connection reports the error."""
+        """Send the problem, unless a response has already started; closing the connection then reports the error."""
         if not self._started:
             await problem.response()(scope, receive, self)
 

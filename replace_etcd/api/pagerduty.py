@@ -1,7 +1,7 @@
 """Incidents from PagerDuty (webhooks v3), authenticated by the signature of their body.
 
-PagerDuty discards an event that gets a 4xx response, and disables the subscription after three of those. So every
-correctly signed event gets a 200; the result says if it was ignored.
+PagerDuty discards an event that gets a 4xx response, and disables the subscription after three such responses. So every
+correctly signed event gets a 200, and the body says whether the event was ignored.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pydantic import AwareDatetime, Field, ValidationError
 
 from replace_etcd.api import alerts
 from replace_etcd.api.alert_subject import NotAboutEtcd, Subject, subject_of_title
-from replace_etcd.api.alerts import Acted, Alert
+from replace_etcd.api.alerts import Alert, AlertResult
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services
@@ -26,36 +26,36 @@ from replace_etcd.models import Message
 
 SOURCE = "pagerduty"
 SIGNATURE = "x-pagerduty-signature"
-MOST_SIGNATURES = 10
+MAX_SIGNATURES = 10
 LONGEST_TITLE = 500
 CLOCK_DIFFERENCE = timedelta(minutes=5)
 CALLER = Caller(SOURCE, Token(SOURCE, frozenset({Role.ALERT}), ""))
 
 
-class Incident(Message):
-    """The incident of an event."""
+class PagerDutyIncident(Message):
+    """The PagerDuty incident that an event is about."""
 
     id: str = Field(max_length=100)
     title: str = ""
     html_url: str = ""
 
 
-class Event(Message):
-    """One event of an incident."""
+class PagerDutyEvent(Message):
+    """One event of a PagerDuty incident."""
 
     id: str = Field(max_length=100)
     event_type: str
     occurred_at: AwareDatetime
-    data: Incident
+    data: PagerDutyIncident
 
 
-class Delivery(Message):
-    """The body of a webhook v3."""
+class PagerDutyWebhook(Message):
+    """The body of a PagerDuty webhook (v3)."""
 
-    event: Event
+    event: PagerDutyEvent
 
 
-async def receive(services: Services, body: bytes, signatures: str) -> Acted:
+async def receive(services: Services, body: bytes, signatures: str) -> AlertResult:
     """Check the signature, then handle the event."""
     secrets = _secrets(services.settings.pagerduty_secrets_file)
     if not is_signed(body, signatures, secrets):
@@ -65,15 +65,15 @@ async def receive(services: Services, body: bytes, signatures: str) -> Acted:
             f"no signature in {SIGNATURE} matches a secret of the PagerDuty subscription",
         )
     try:
-        event = Delivery.model_validate_json(body).event
+        event = PagerDutyWebhook.model_validate_json(body).event
     except ValidationError:
         return alerts.ignored(services, SOURCE, "?", "it is not an event of an incident")
     return await _handle(services, event)
 
 
 def is_signed(body: bytes, signatures: str, secrets: list[str]) -> bool:
-    """Whether a signature matches one of the secrets; there may be several of both while a secret is replaced."""
-    received = [signature.strip() for signature in signatures.split(",")[:MOST_SIGNATURES]]
+    """Whether any signature matches any secret; there are several of each while a secret is rotated."""
+    received = [signature.strip() for signature in signatures.split(",")[:MAX_SIGNATURES]]
     matches = False
     for secret in secrets:
         expected = "v1=" + hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
@@ -82,7 +82,7 @@ def is_signed(body: bytes, signatures: str, secrets: list[str]) -> bool:
     return matches
 
 
-async def _handle(services: Services, event: Event) -> Acted:
+async def _handle(services: Services, event: PagerDutyEvent) -> AlertResult:
     if event.event_type not in ("incident.triggered", "incident.resolved"):
         return alerts.ignored(services, SOURCE, event.data.id, f"{event.event_type} events are ignored")
     try:
@@ -91,18 +91,19 @@ async def _handle(services: Services, event: Event) -> Acted:
         return alerts.ignored(services, SOURCE, event.data.id, str(why))
     alert = _alert(event, subject, services.admin_cluster)
     if event.event_type == "incident.resolved":
-        (acted,) = await alerts.handle_resolved(services, CALLER, [alert])
-    elif (age := _wrong_age(event, services.settings.pagerduty_replay_seconds)) is not None:
-        acted = await _answer_late(services, alert, age)
+        (result,) = await alerts.handle_resolved(services, CALLER, [alert])
+    elif (age := _age_if_stale(event, services.settings.pagerduty_replay_seconds)) is not None:
+        result = await _ignore_stale_event(services, alert, age)
     else:
-        (acted,) = await alerts.handle_firing(services, CALLER, [alert])
-    return acted
+        (result,) = await alerts.handle_firing(services, CALLER, [alert])
+    return result
 
 
 def _subject(services: Services, title: str) -> tuple[Services, Subject]:
-    """By the setting; where that is the default, a title that Alertmanager has written is read as well.
+    """Return the services of the admin cluster, and the subject, that an incident's title names.
 
-    With it come the services for the admin cluster.
+    The title is matched against the setting `pagerduty_title`. If that setting has its default value, a title in
+    Alertmanager's format is accepted as well.
     """
     pattern = services.settings.pagerduty_title
     if found := re.search(pattern, title):
@@ -116,13 +117,13 @@ def _subject(services: Services, title: str) -> tuple[Services, Subject]:
 
 
 def _admin_cluster(services: Services, title: str) -> tuple[str | None, str]:
-    """The first word that names an admin cluster, and the title without it: it names no user cluster."""
+    """The first admin cluster that the title names, and the title without that word, which is no user cluster."""
     names = "|".join(map(re.escape, services.task_queues))
     found = re.search(rf"(?<![\w-])({names})(?![\w-])", title) if names else None
     return (found[1], title[: found.start()] + title[found.end() :]) if found else (None, title)
 
 
-def _alert(event: Event, subject: Subject, admin_cluster: str) -> Alert:
+def _alert(event: PagerDutyEvent, subject: Subject, admin_cluster: str) -> Alert:
     return Alert(
         source=SOURCE,
         identity=event.data.id,
@@ -136,32 +137,35 @@ def _alert(event: Event, subject: Subject, admin_cluster: str) -> Alert:
     )
 
 
-def _wrong_age(event: Event, longest_seconds: float) -> timedelta | None:
-    """The age of an event that may be a replay: the signature proves who wrote the body, but not when it was sent."""
+def _age_if_stale(event: PagerDutyEvent, longest_seconds: float) -> timedelta | None:
+    """The age of an event that is too old or lies in the future; None if its time is acceptable.
+
+    Such an event may be a replay: the signature proves who wrote the body, but not when it was sent.
+    """
     age = datetime.now(UTC) - event.occurred_at
     return None if -CLOCK_DIFFERENCE <= age <= timedelta(seconds=longest_seconds) else age
 
 
-async def _answer_late(services: Services, alert: Alert, age: timedelta) -> Acted:
-    """Start nothing, and tell what became of the incident."""
-    when = f"its time is {abs(age) / timedelta(hours=1):.1f} h in the {'past' if age > timedelta() else 'future'}"
+async def _ignore_stale_event(services: Services, alert: Alert, age: timedelta) -> AlertResult:
+    """Ignore an event whose time is not acceptable, and report the state of the run that its incident started."""
+    when = f"the event is {abs(age) / timedelta(hours=1):.1f} h in the {'past' if age > timedelta() else 'future'}"
     run = (await alerts.recall(services, [alert])).get(alert.identity)
     if run is None:
         where = f" --admin-cluster {alert.admin_cluster}" if alert.admin_cluster else ""
         plan = f"replace-etcd plan --user-cluster {alert.user_cluster}{where}"
         why = f"{when}, so nothing was started; if the member is still down, run: {plan}"
         return alerts.ignored(services, SOURCE, alert.identity, why)
-    story = await alerts.ask(services, lambda store: store.show(run.run_id or ""))
-    outcome = story.replacement.outcome if story else None
+    details = await alerts.ask(services, lambda store: store.show(run.run_id or ""))
+    outcome = details.replacement.outcome if details else None
     state = f"has ended: {outcome.value}" if outcome else "has no recorded end"
-    acted = alerts.ignored(
+    result = alerts.ignored(
         services, SOURCE, alert.identity, f"{when}; the run that its incident started {state}"
     )
-    return acted.model_copy(update={"replacement": run.run_id})
+    return result.model_copy(update={"replacement": run.run_id})
 
 
 def _secrets(path: Path | None) -> list[str]:
-    """Read for each event, so that a secret can be replaced without a restart."""
+    """Read the signing secrets for each event, so that a secret can be rotated without a restart."""
     if path is None:
         raise not_found("PagerDuty is not set up: set REPLACE_ETCD_API_PAGERDUTY_SECRETS_FILE")
     try:
@@ -171,11 +175,11 @@ def _secrets(path: Path | None) -> list[str]:
 
 
 def read_secrets(path: Path) -> list[str]:
-    """The signing secrets in a file, one a line; ValueError if there is none."""
+    """The signing secrets in a file, one per line; raises ValueError if the file has none."""
     try:
         secrets = [line.strip() for line in path.read_text().splitlines() if line.strip()]
     except (OSError, UnicodeDecodeError) as error:
         raise ValueError(f"cannot read the PagerDuty secrets in {path}: {error}") from None
     if not secrets:
-        raise ValueError(f"{path} has no PagerDuty secret: write one a line")
+        raise ValueError(f"{path} has no PagerDuty secret: write one secret per line")
     return secrets

@@ -12,8 +12,8 @@ from pydantic import ConfigDict, Field, model_validator
 
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Reader
-from replace_etcd.api.replacement_routes import Id, Listing
-from replace_etcd.api.services import Given
+from replace_etcd.api.replacement_routes import Id, ListQuery
+from replace_etcd.api.services import InjectedServices
 from replace_etcd.audit import page
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK
 from replace_etcd.audit.views import Filters
@@ -22,8 +22,8 @@ PAGE_SIZE = 50
 router = APIRouter(prefix="/replacements", include_in_schema=False, default_response_class=HTMLResponse)
 
 
-class Shown(Listing):
-    """Filters of the page; a field that a form leaves empty is none, and a link may have other parameters."""
+class PageQuery(ListQuery):
+    """The query of the HTML list. Form fields that are left empty, and unknown parameters of a link, are ignored."""
 
     model_config = ConfigDict(extra="ignore")
 
@@ -41,8 +41,8 @@ class Shown(Listing):
 
 
 @router.get("")
-async def list_page(services: Given, _caller: Reader, query: Annotated[Shown, Query()]) -> str:
-    """One page of the list, with a link to the next one; or the calendar of a year."""
+async def list_page(services: InjectedServices, _caller: Reader, query: Annotated[PageQuery, Query()]) -> str:
+    """One page of the list, with a link to the next page; or, with `year`, the calendar of that year."""
     filters = query.filters
     if query.year is not None:
         number = datetime.now(UTC).year if query.year == "now" else query.year
@@ -54,8 +54,10 @@ async def list_page(services: Given, _caller: Reader, query: Annotated[Shown, Qu
 
 
 @router.get(".csv")
-async def table(services: Given, _caller: Reader, query: Annotated[Shown, Query()]) -> Response:
-    """Every replacement that matches the filters."""
+async def table(
+    services: InjectedServices, _caller: Reader, query: Annotated[PageQuery, Query()]
+) -> Response:
+    """Every replacement that matches the filters, as a CSV file."""
     text = await lookup.find_table(services, query.filters)
     return Response(
         BYTE_ORDER_MARK + text,
@@ -65,6 +67,6 @@ async def table(services: Given, _caller: Reader, query: Annotated[Shown, Query(
 
 
 @router.get("/{id}")
-async def replacement_page(services: Given, _caller: Reader, id: Id) -> str:
-    """One replacement."""
-    return page.replacement_page(await lookup.find_story(services, id))
+async def replacement_page(services: InjectedServices, _caller: Reader, id: Id) -> str:
+    """The HTML page of one replacement."""
+    return page.replacement_page(await lookup.find_details(services, id))

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Request, Response
 from temporalio.service import RPCError
 
 from replace_etcd.api.problems import documented
-from replace_etcd.api.services import Given, Services
+from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Message
 from replace_etcd.temporal import replacements
@@ -21,7 +21,7 @@ OK = "ok"
 
 
 class Readiness(Message):
-    """Each part is `ok`, or says what is wrong."""
+    """The readiness of the API; the field of each dependency is `ok` or says what is wrong."""
 
     ready: bool
     temporal: str
@@ -31,7 +31,7 @@ class Readiness(Message):
 
 
 class ReadinessCheck:
-    """Keeps its result for a moment, because several probes may ask at once."""
+    """Checks the API's dependencies, and caches the result briefly because several probes may arrive at once."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -39,7 +39,7 @@ class ReadinessCheck:
         self._result: tuple[float, Readiness] | None = None
 
     async def check(self) -> Readiness:
-        """The present state, at most `CACHE_SECONDS` old."""
+        """The current readiness, at most `CACHE_SECONDS` old."""
         async with self._lock:
             if self._result is None or time.monotonic() - self._result[0] > CACHE_SECONDS:
                 self._result = (time.monotonic(), await self._check())
@@ -65,7 +65,7 @@ class ReadinessCheck:
 
 
 async def _answer(question: Awaitable[bool]) -> bool | None:
-    """None if nothing answers in time; without details, because this page needs no token."""
+    """The result of a check; None if it fails or times out. The error is dropped, because `/readyz` needs no token."""
     try:
         async with asyncio.timeout(TIMEOUT_SECONDS):
             return await question
@@ -76,19 +76,19 @@ async def _answer(question: Awaitable[bool]) -> bool | None:
 router = APIRouter(tags=["probes"], responses=documented(429))
 
 
-@router.get("/healthz", summary="Whether the process serves")
+@router.get("/healthz", summary="Whether the process is alive")
 async def healthz() -> dict[str, str]:
-    """Checks nothing else, because a restart of the API would repair nothing else."""
+    """Checks no dependency, because restarting the API would not repair a dependency."""
     return {"status": "ok"}
 
 
 @router.get(
     "/readyz",
     summary="Whether a replacement could start and make progress",
-    responses={503: {"model": Readiness, "description": "something is missing"}},
+    responses={503: {"model": Readiness, "description": "a dependency is not available"}},
 )
-async def readyz(request: Request, services: Given, response: Response) -> Readiness:
-    """Temporal answers, a worker polls its task queue, and the audit database answers."""
+async def readyz(request: Request, services: InjectedServices, response: Response) -> Readiness:
+    """The API is ready if Temporal answers, a worker polls its task queue, and the audit database answers."""
     state = request.app.state
     if not hasattr(state, "readiness"):
         state.readiness = ReadinessCheck(services)
@@ -99,6 +99,6 @@ async def readyz(request: Request, services: Given, response: Response) -> Readi
 
 
 @router.get("/metrics", summary="Metrics for Prometheus", response_class=Response)
-async def metrics(services: Given) -> Response:
-    """They contain no names of user clusters, tokens or people."""
+async def metrics(services: InjectedServices) -> Response:
+    """The metrics contain no names of user clusters, tokens or people."""
     return services.metrics.response()

@@ -1,4 +1,4 @@
-"""Errors as RFC 9457 describes them, for the API and its framework alike."""
+"""Error responses in the format of RFC 9457, for errors of the API and of its framework."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Problem(Exception):
         self.more = more
 
     def response(self) -> Response:
-        """The response; JSON escapes all but ASCII, since text from a request may not be valid Unicode."""
+        """Build the response; the JSON is pure ASCII, because text from a request may not be valid Unicode."""
         body = {
             "type": f"urn:replace-etcd:{self.kind}",
             "title": HTTPStatus(self.status).phrase,
@@ -48,12 +48,12 @@ class Problem(Exception):
 
 
 def not_found(detail: str) -> Problem:
-    """404."""
+    """A 404 problem."""
     return Problem(404, "not-found", detail)
 
 
 def unavailable(detail: str) -> Problem:
-    """503: the client should try again."""
+    """A 503 problem, which asks the client to retry."""
     return Problem(503, "unavailable", detail, headers={"Retry-After": "5"})
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from replace_etcd.runtime.token_bucket import TokenBucket
 
-MOST_KEYS = 10_000
+MAX_KEYS = 10_000
 
 
 class RateLimits:
@@ -21,10 +21,10 @@ class RateLimits:
         self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
 
     def take(self, key: str) -> int:
-        """Count one request; return 0 if it is allowed, else the seconds until the next one is."""
+        """Count one request; return 0 if it is allowed, otherwise the seconds until a request is allowed again."""
         bucket = self._buckets.pop(key, None) or self._new_bucket()
         self._buckets[key] = bucket
-        if len(self._buckets) > MOST_KEYS:
+        if len(self._buckets) > MAX_KEYS:
             self._buckets.popitem(last=False)
         return 0 if bucket.reserve(within=0) is not None else max(1, math.ceil(bucket.wait()))
 

@@ -10,11 +10,11 @@ from pydantic import AfterValidator, Field, StringConstraints
 
 from replace_etcd.api import answer_routes as answers
 from replace_etcd.api import idempotent_start, lookup
-from replace_etcd.api.answer_routes import Answered, ApprovalBody, Decision, Reason
+from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, ReasonBody, ResolveBody
 from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
-from replace_etcd.api.services import Given, temporal_errors
-from replace_etcd.api.state import Replacement, state_of
+from replace_etcd.api.services import InjectedServices, temporal_errors
+from replace_etcd.api.state import ReplacementState, state_of
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import Input, Message
 from replace_etcd.models.request import FreeText, Namespace, ReplacementRequest, ReplicaName
@@ -27,7 +27,7 @@ router = APIRouter(
     prefix="/v1/replacements", tags=["replacements"], dependencies=BEARER_TOKEN, responses=COMMON_ERRORS
 )
 
-GivenId = Annotated[
+PathId = Annotated[
     str,
     Path(
         pattern=r"^[A-Za-z0-9][A-Za-z0-9.-]{0,254}$",
@@ -40,8 +40,10 @@ AdminCluster = Annotated[
 ]
 
 
-async def _id_in_admin_cluster(services: Given, id: GivenId, admin_cluster: AdminCluster = None) -> str:
-    """A user cluster becomes its workflow id if its admin cluster has a name; ids of runs and workflows are unique."""
+async def _id_in_admin_cluster(
+    services: InjectedServices, id: PathId, admin_cluster: AdminCluster = None
+) -> str:
+    """Turn a user cluster into its workflow id if its admin cluster is named; run and workflow ids stay as they are."""
     if "." in id or lookup.UUID.fullmatch(id):
         return id
     chosen = services.of(admin_cluster).admin_cluster
@@ -52,7 +54,7 @@ Id = Annotated[str, Depends(_id_in_admin_cluster)]
 
 
 def _in_utc(moment: datetime) -> datetime:
-    """A time without a zone is UTC."""
+    """Convert a time to UTC; a time without a zone is taken as UTC."""
     try:
         return moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
     except OverflowError:  # in UTC it would be before year 1 or after 9999
@@ -87,7 +89,7 @@ START_EXAMPLES = {
 
 
 class StartRequest(ReplacementRequest):
-    """The input of a replacement, and where the user cluster is."""
+    """The body of a start: the replacement request, and the admin cluster that hosts the user cluster."""
 
     admin_cluster: AdminClusterName | None = Field(
         default=None, description="admin cluster of the user cluster, if the API serves several"
@@ -95,29 +97,29 @@ class StartRequest(ReplacementRequest):
 
     @property
     def replacement(self) -> ReplacementRequest:
-        """What the workflow gets."""
+        """The request as the workflow receives it, without the admin cluster."""
         fields = self.model_dump(exclude={"admin_cluster"}, exclude_unset=True)
         return ReplacementRequest.model_validate(fields)
 
 
-class Listing(Input):
-    """Filters of the list."""
+class ListQuery(Input):
+    """The query of the list of replacements: filters and paging."""
 
     admin_cluster: AdminClusterName | None = None
     user_cluster: Namespace | None = None
     replica: ReplicaName | None = None
     incident: FreeText | None = None
     outcome: Outcome | None = None
-    person: FreeText | None = Field(default=None, description="who requested it, or answered it")
-    since: Moment | None = Field(default=None, description="only those started at this time or later")
-    until: Moment | None = Field(default=None, description="only those started before this time")
+    person: FreeText | None = Field(default=None, description="who requested the replacement or answered it")
+    since: Moment | None = Field(default=None, description="only replacements started at this time or later")
+    until: Moment | None = Field(default=None, description="only replacements started before this time")
     plans: bool = Field(default=False, description="include plans (dry runs)")
     limit: int = Field(default=50, ge=1, le=500)
     cursor: Cursor | None = Field(default=None, description="next_cursor of the previous page")
 
 
-class Begun(Message):
-    """The run of a request; `repeated` if an earlier request with the same key started it."""
+class StartResponse(Message):
+    """The response to a start; `repeated` is true if an earlier request with the same key started the run."""
 
     id: str = Field(examples=["019abc2e-8b1f-7c52-9d6e-2f4a6c0d9e11"])
     workflow_id: str = Field(examples=["replace-etcd.user-cluster-1"])
@@ -130,17 +132,17 @@ class Begun(Message):
     status_code=202,
     summary="Start a replacement, or make a plan (dry_run)",
     responses={
-        200: {"model": Begun, "description": "an earlier request with the same key started it"},
+        200: {"model": StartResponse, "description": "an earlier request with the same key started it"},
         **documented(409),
     },
 )
 async def start(
-    services: Given,
+    services: InjectedServices,
     caller: Starter,
     request: Annotated[StartRequest, Body(openapi_examples=START_EXAMPLES)],
     response: Response,
     idempotency_key: IdempotencyKey = None,
-) -> Begun:
+) -> StartResponse:
     """`requested_by` is always the name of the token; Location is the URL of the replacement."""
     services, wanted = services.of(request.admin_cluster), request.replacement
     key = idempotent_start.key_of(wanted, caller, idempotency_key, services.admin_cluster)
@@ -151,44 +153,48 @@ async def start(
     else:
         warnings += await idempotent_start.worker_warnings(services)
     response.headers["Location"] = services.location(started.run_id)
-    return Begun(
+    return StartResponse(
         id=started.run_id, workflow_id=started.workflow_id, repeated=started.repeated, warnings=warnings
     )
 
 
 @router.get("", summary="List replacements, the newest first")
-async def listing(services: Given, _caller: Reader, query: Annotated[Listing, Query()]) -> Page:
-    """From the audit; one without `outcome` is running, or its end is not recorded yet."""
+async def listing(services: InjectedServices, _caller: Reader, query: Annotated[ListQuery, Query()]) -> Page:
+    """The list comes from the audit. A replacement without `outcome` is running, or its end is not recorded yet."""
     filters = Filters(**query.model_dump(exclude={"limit", "cursor"}))
     return await lookup.list_page(services, filters, query.limit, query.cursor)
 
 
 @router.get("/{id}", summary="Show the state of a replacement", responses=documented(404))
-async def show(services: Given, _caller: Reader, id: Id) -> Replacement:
-    """From Temporal while it runs, afterwards from the audit."""
+async def show(services: InjectedServices, _caller: Reader, id: Id) -> ReplacementState:
+    """The state comes from Temporal while the replacement runs, and afterwards from the audit."""
     found = await lookup.find(services, id)
     async with temporal_errors():
         return await state_of(services, found)
 
 
 @router.get("/{id}/audit", summary="Show the audit of a replacement", responses=documented(404))
-async def audit(services: Given, _caller: Reader, id: Id) -> ReplacementDetails:
-    """Who requested and approved it, the plan, each step with its evidence, and every event."""
-    return await lookup.find_story(services, id)
+async def audit(services: InjectedServices, _caller: Reader, id: Id) -> ReplacementDetails:
+    """Who requested and approved the replacement, its plan, each step with its evidence, and every event."""
+    return await lookup.find_details(services, id)
 
 
 @router.post(
     "/{id}/approve", summary="Approve a replacement that waits for approval", responses=documented(404, 409)
 )
-async def approve(services: Given, caller: Approver, id: Id, verdict: ApprovalBody | None = None) -> Answered:
-    """403 for the token that requested it."""
+async def approve(
+    services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
+) -> AnswerResponse:
+    """The token that requested the replacement may not approve it, and gets a 403."""
     return await answers.decide(services, id, caller, update="approve", verdict=verdict or ApprovalBody())
 
 
 @router.post(
     "/{id}/decline", summary="Decline a replacement that waits for approval", responses=documented(404, 409)
 )
-async def decline(services: Given, caller: Approver, id: Id, verdict: ApprovalBody | None = None) -> Answered:
+async def decline(
+    services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
+) -> AnswerResponse:
     """The replacement ends, and nothing is changed."""
     return await answers.decide(services, id, caller, update="decline", verdict=verdict or ApprovalBody())
 
@@ -196,15 +202,22 @@ async def decline(services: Given, caller: Approver, id: Id, verdict: ApprovalBo
 @router.post(
     "/{id}/resolve", summary="Decide how a held replacement continues", responses=documented(404, 409)
 )
-async def resolve(services: Given, caller: Operator, id: Id, decision: Decision) -> Answered:
-    """`retry` checks everything again and continues; `abandon` ends it in a safe state, for a later start."""
+async def resolve(
+    services: InjectedServices, caller: Operator, id: Id, decision: ResolveBody
+) -> AnswerResponse:
+    """`retry` repeats the checks and continues.
+
+    `abandon` ends the run in a safe state, from which a later start resumes.
+    """
     return await answers.answer(services, id, caller, "resolve", decision)
 
 
 @router.post("/{id}/abort", summary="Stop a replacement", responses=documented(404, 409))
-async def abort(services: Given, caller: Operator, id: Id, reason: Reason | None = None) -> Answered:
-    """Before the member is removed, everything is put back; after that, the replacement is finished first."""
-    return await answers.answer(services, id, caller, "abort", reason or Reason())
+async def abort(
+    services: InjectedServices, caller: Operator, id: Id, reason: ReasonBody | None = None
+) -> AnswerResponse:
+    """Before the member is removed, all changes are rolled back; after that, the replacement is finished first."""
+    return await answers.answer(services, id, caller, "abort", reason or ReasonBody())
 
 
 @router.post(
@@ -213,7 +226,7 @@ async def abort(services: Given, caller: Operator, id: Id, reason: Reason | None
     responses=documented(404, 409),
 )
 async def confirm_node_down(
-    services: Given, caller: Approver, id: Id, reason: Reason | None = None
-) -> Answered:
-    """Only if the replacement asks for it; the pod is deleted by force and starts on another node."""
-    return await answers.answer(services, id, caller, "confirm_node_down", reason or Reason())
+    services: InjectedServices, caller: Approver, id: Id, reason: ReasonBody | None = None
+) -> AnswerResponse:
+    """Accepted only while the replacement waits for it. The pod is then force-deleted and starts on another node."""
+    return await answers.answer(services, id, caller, "confirm_node_down", reason or ReasonBody())

@@ -30,11 +30,14 @@ SHUTDOWN_TIMEOUT_SECONDS = 20
 
 
 class CannotServe(Exception):
-    """The API cannot start; the text is one sentence that says why and what to do."""
+    """The API cannot start; the message is one sentence that says why and what to do."""
 
 
 async def serve(settings: ApiSettings, shared: Settings) -> None:
-    """Serve until SIGTERM or SIGINT, then finish the requests that have begun; the worker reads `shared`, too."""
+    """Serve until SIGTERM or SIGINT, then finish the open requests.
+
+    `shared` holds the settings that the API has in common with the worker.
+    """
     if settings.pagerduty_secrets_file is not None:
         pagerduty.read_secrets(settings.pagerduty_secrets_file)
     tokens = TokenFile(settings.tokens_file)
@@ -53,14 +56,14 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
 
 
 class _Server(uvicorn.Server):
-    """Logs its address once it listens, and exits with code 0 after a signal instead of raising it again."""
+    """A uvicorn server that logs its address, and exits with code 0 after a signal instead of raising it again."""
 
     def __init__(self, config: uvicorn.Config, max_connections: int) -> None:
         super().__init__(config)
         self._max_connections = max_connections
 
     def is_full(self) -> bool:
-        """Whether more connections are open than the settings allow, those without a request included."""
+        """Whether more connections are open than the settings allow, idle connections included."""
         return len(self.server_state.connections) > self._max_connections
 
     @contextmanager
@@ -100,13 +103,13 @@ async def _services(
 
 
 def _task_queues(settings: ApiSettings, shared: Settings) -> Mapping[str, str]:
-    """By admin cluster; `REPLACE_ETCD_TASK_QUEUE` is that of the default."""
+    """The task queue of each admin cluster; `REPLACE_ETCD_TASK_QUEUE` applies to the default admin cluster."""
     default = {shared.admin_cluster: shared.task_queue} if shared.admin_cluster else {}
     return {name: task_queue_of(name) for name in settings.admin_clusters if name} | default
 
 
 def _config(settings: ApiSettings) -> uvicorn.Config:
-    """Time limits of connections; other limits are in the middleware."""
+    """Uvicorn's configuration, with TLS and the time limits of connections; the middleware has the other limits."""
     config = uvicorn.Config(
         app="",  # set by `serve`, which needs a client first
         interface="asgi3",
@@ -131,7 +134,7 @@ def _config(settings: ApiSettings) -> uvicorn.Config:
 
 
 def _check_tls(settings: ApiSettings) -> None:
-    """Load the files before listening, to report a wrong one in one sentence."""
+    """Load the TLS files before listening, so that an unusable file is reported in one sentence."""
     if settings.tls_certificate is None:
         return
     files = [path for path in (settings.tls_certificate, settings.tls_key, settings.tls_client_ca) if path]
@@ -150,7 +153,7 @@ def _check_tls(settings: ApiSettings) -> None:
 
 
 def _no_passphrase() -> str:
-    """OpenSSL calls it for an encrypted key; without it, OpenSSL would wait for a passphrase from the terminal."""
+    """Refuse an encrypted key. Without this callback, OpenSSL would wait for a passphrase from the terminal."""
     raise CannotServe(
         "the key in REPLACE_ETCD_API_TLS_KEY is encrypted: decrypt it with `openssl pkey -in KEY -out NEW`,"
         " and let only this user read the new file"

@@ -1,4 +1,4 @@
-"""What the routes need; built once, when the server starts."""
+"""The dependencies of the routes, built once when the server starts."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from replace_etcd.audit.keeper import AuditKeeper
 class Services:
     """Clients, settings and state of one API process.
 
-    `task_queues` has one for each admin cluster that this API serves by name. `task_queue` is that of `admin_cluster`,
-    which is the default until `of` chooses another one.
+    `task_queues` maps each named admin cluster of this API to its task queue. `task_queue` belongs to `admin_cluster`,
+    which is the default admin cluster unless `of` has selected another.
     """
 
     client: Client
@@ -37,7 +37,7 @@ class Services:
     task_queues: Mapping[str, str] = field(default_factory=dict)
 
     def of(self, admin_cluster: str | None) -> Services:
-        """The services for the admin cluster that a request names, else for the default."""
+        """The services for the named admin cluster, or for the default if no name is given; 422 if it is unknown."""
         name = admin_cluster or self.admin_cluster
         if name in self.task_queues:
             return replace(self, admin_cluster=name, task_queue=self.task_queues[name])
@@ -60,7 +60,7 @@ def services(request: Request) -> Services:
     return found
 
 
-Given = Annotated[Services, Depends(services)]
+InjectedServices = Annotated[Services, Depends(services)]
 
 
 @asynccontextmanager

@@ -23,7 +23,7 @@ class AlertAction(StrEnum):
 
 
 class ApiSettings(BaseSettings):
-    """Address, tokens and TLS, limits, and alerts."""
+    """The API's address, tokens, TLS, limits, and handling of alerts."""
 
     model_config = SettingsConfigDict(env_prefix="REPLACE_ETCD_API_", frozen=True, env_ignore_empty=True)
 
@@ -33,7 +33,9 @@ class ApiSettings(BaseSettings):
         description="file of tokens; `replace-etcd api token` adds one",
     )
     tls_certificate: Path | None = Field(default=None, description="certificate chain, PEM")
-    tls_key: Path | None = Field(default=None, description="its key, PEM, without a passphrase")
+    tls_key: Path | None = Field(
+        default=None, description="private key of the certificate, PEM, without a passphrase"
+    )
     tls_client_ca: Path | None = Field(
         default=None, description="authorities of client certificates, PEM; if set, every client needs one"
     )
@@ -50,14 +52,16 @@ class ApiSettings(BaseSettings):
     )
     admin_clusters: Annotated[list[AdminClusterName], NoDecode] = Field(
         default=[],
-        description="names of the admin clusters that this API serves besides that of the worker's settings, separated"
+        description="names of the admin clusters that this API serves besides REPLACE_ETCD_ADMIN_CLUSTER, separated"
         " by commas",
     )
     public_url: str = Field(default="", description="URL that clients use, for an absolute Location header")
 
     max_body_bytes: int = Field(default=262_144, ge=1024, description="PagerDuty sends up to 256 KiB")
     max_alerts_bytes: int = Field(
-        default=67_108_864, ge=1024, description="size of a notification of Alertmanager, which has no limit"
+        default=67_108_864,
+        ge=1024,
+        description="size limit for a notification; Alertmanager itself sets none",
     )
     body_seconds: float = Field(default=10.0, gt=0, description="time limit for the body of a request")
     request_seconds: float = Field(default=30.0, gt=0, description="time limit for a request")
@@ -72,14 +76,14 @@ class ApiSettings(BaseSettings):
 
     alert_action: AlertAction = AlertAction.DRY_RUN
     alert_new_volume: bool = Field(
-        default=False, description="whether what an alert starts may leave a volume on a dead node"
+        default=False, description="whether a run that an alert starts may leave a volume on a dead node"
     )
     alert_admin_cluster_label: str = "admin_cluster"
     alert_user_cluster_label: str = "user_cluster"
     alert_replica_label: str = "pod"
     pagerduty_secrets_file: Path | None = Field(
         default=None,
-        description="file with the signing secrets of the webhook subscription, one a line",
+        description="file with the signing secrets of the webhook subscription, one per line",
     )
     pagerduty_title: str = Field(
         default=r"(?P<replica>[a-z0-9-]+-[0-9]+) of (?P<user_cluster>[a-z0-9-]+)",

@@ -1,4 +1,4 @@
-"""The present state of one replacement: from Temporal while it runs, afterwards from the audit."""
+"""The current state of one replacement: from Temporal while it runs, afterwards from the audit."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from datetime import datetime
 
 from pydantic import Field
 
-from replace_etcd.api.lookup import Found, admin_cluster_of
+from replace_etcd.api.lookup import FoundRun, admin_cluster_of
 from replace_etcd.api.services import Services
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models import Message
@@ -28,8 +28,8 @@ FROM_PROGRESS = (
 )
 
 
-class Replacement(Message):
-    """The state of a replacement; `id` is that of its run."""
+class ReplacementState(Message):
+    """The state of a replacement; `id` is its run id."""
 
     id: str = Field(examples=["019abc2e-8b1f-7c52-9d6e-2f4a6c0d9e11"])
     workflow_id: str = Field(examples=["replace-etcd.user-cluster-1"])
@@ -40,7 +40,8 @@ class Replacement(Message):
     approved_by: str | None = None
     running: bool
     worker: bool | None = Field(
-        default=None, description="while it runs: whether a worker answers; without one nothing happens"
+        default=None,
+        description="whether a worker answers for a running replacement; without a worker it does not progress",
     )
     phase: str | None = None
     outcome: Outcome | None = None
@@ -59,7 +60,7 @@ class Replacement(Message):
     admin_cluster: str = Field(default="", exclude_if=lambda name: not name)
 
 
-async def state_of(services: Services, found: Found) -> Replacement:
+async def state_of(services: Services, found: FoundRun) -> ReplacementState:
     """The state of a run that `lookup` has found."""
     if found.described is None:
         return _from_audit(found)
@@ -68,20 +69,20 @@ async def state_of(services: Services, found: Found) -> Replacement:
     return await _of_ended(services, found)
 
 
-def _from_audit(found: Found) -> Replacement:
-    """For a run that Temporal does not have any more, or cannot be asked about."""
-    story = found.story
-    assert story is not None  # noqa: S101 - `Found` has one of both
-    fields = story.replacement.model_dump(exclude={"run_id", "steps", "dry_run"})
-    return Replacement(
+def _from_audit(found: FoundRun) -> ReplacementState:
+    """The state from the audit alone, for a run that Temporal no longer has or while Temporal does not answer."""
+    details = found.details
+    assert details is not None  # noqa: S101 - a run that Temporal does not describe has details
+    fields = details.replacement.model_dump(exclude={"run_id", "steps", "dry_run"})
+    return ReplacementState(
         **fields | {"id": found.run_id},
         running=False,
-        steps=[Step.model_validate(step.model_dump()) for step in story.steps],
-        result=story.result,
-    ).model_copy(update=_from_plan(story.plan))
+        steps=[Step.model_validate(step.model_dump()) for step in details.steps],
+        result=details.result,
+    ).model_copy(update=_from_plan(details.plan))
 
 
-async def _of_running(services: Services, found: Found) -> Replacement:
+async def _of_running(services: Services, found: FoundRun) -> ReplacementState:
     run = replacements.handle(services.client, found.workflow_id, found.run_id)
     described = found.described
     has_worker = described is not None and await replacements.has_worker(
@@ -101,9 +102,9 @@ def _from_plan(plan: Plan | None) -> dict[str, object]:
     return {"verdicts": plan.checks, "actions": plan.actions, "drained": plan.drained} if plan else {}
 
 
-async def _of_ended(services: Services, found: Found) -> Replacement:
+async def _of_ended(services: Services, found: FoundRun) -> ReplacementState:
     state = await _from_search_attributes(services, found)
-    if found.story is not None and found.story.replacement.outcome is not None:
+    if found.details is not None and found.details.replacement.outcome is not None:
         from_temporal = {"phase": state.phase, "requested_by": state.requested_by}
         return _from_audit(found).model_copy(update=from_temporal)
     ending = await replacements.ending(replacements.handle(services.client, found.workflow_id, found.run_id))
@@ -114,15 +115,15 @@ async def _of_ended(services: Services, found: Found) -> Replacement:
     return state.model_copy(update=update)
 
 
-async def _from_search_attributes(services: Services, found: Found) -> Replacement:
-    """What Temporal has even without a worker, completed from the audit."""
+async def _from_search_attributes(services: Services, found: FoundRun) -> ReplacementState:
+    """The state that Temporal can report without a worker, completed from the audit."""
     described = found.described
     assert described is not None  # noqa: S101 - the caller has checked it
     known = described.typed_search_attributes
-    view = found.story.replacement if found.story else None
+    view = found.details.replacement if found.details else None
     # Temporal may have shortened the incident.
     incident = (view.incident if view else None) or known.get(search_attributes.INCIDENT)
-    return Replacement(
+    return ReplacementState(
         id=found.run_id,
         workflow_id=found.workflow_id,
         user_cluster=known.get(search_attributes.USER_CLUSTER) or (view.user_cluster if view else ""),

@@ -1,4 +1,4 @@
-"""Bearer tokens and their roles; the file of tokens has only hashes.
+"""Bearer tokens and their roles; the token file stores only hashes.
 
 A fast hash is sufficient, because a token is 256 random bits. A slow one, as for passwords, would only let requests
 with wrong tokens use up the processor. The file has one line for each token:
@@ -40,7 +40,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True)
 class Token:
-    """A token as the file has it."""
+    """An entry of the token file: the token's name, its roles, and the hash of its secret."""
 
     name: str
     roles: frozenset[Role]
@@ -48,12 +48,12 @@ class Token:
 
     @property
     def line(self) -> str:
-        """Its line in the file."""
+        """The token's line in the token file."""
         return f"{self.name} {','.join(sorted(self.roles))} sha256:{self.digest}"
 
 
 class BadTokens(ValueError):
-    """A token or its file is invalid; the text says why and what to do."""
+    """A token or the token file is invalid; the message says why and what to do."""
 
 
 def digest_of(secret: str) -> str:
@@ -70,7 +70,7 @@ def new_token(name: str, roles: Iterable[str]) -> tuple[str, Token]:
 
 
 def parse_line(line: str) -> Token:
-    """Parse one line."""
+    """Parse one line of the token file; raises `BadTokens`."""
     match line.split():
         case [name, roles, digest]:
             pass
@@ -88,7 +88,7 @@ def parse_line(line: str) -> Token:
 
 
 def parse(text: str, path: Path) -> list[Token]:
-    """Parse a file; two lines may have one name, so that a token can be replaced without a gap."""
+    """Parse the token file. Two lines may have the same name, so that a token can be rotated without downtime."""
     tokens = []
     for number, line in enumerate(text.splitlines(), start=1):
         if not line.strip() or line.lstrip().startswith("#"):
@@ -114,7 +114,7 @@ class TokenFile:
         self.problem: str | None = None
 
     def find(self, secret: str) -> Token | None:
-        """The entry of a token; the comparison takes the same time for every token."""
+        """The entry for a secret, or None; the comparison takes the same time for every secret."""
         self._reload()
         shown = digest_of(secret)
         found = None

@@ -1,8 +1,9 @@
 """The chain of hashes that reveals changed events; no I/O.
 
-Each event has the hash of the event before it in its run. Each append also writes a head: the newest hash of that run,
+Each event has the hash of the previous event of its run. Each append also writes a head: the newest hash of that run,
 and the hash of the previous head. So a changed, deleted or moved event breaks the chain of its run, and a deleted run
-is still named by a head. Deleting the newest heads as well is revealed only by a head that was noted elsewhere.
+is still named by a head. If the newest heads are deleted as well, only a head that was noted outside the database
+reveals it.
 """
 
 import hashlib
@@ -36,7 +37,7 @@ class Row:
 
 @dataclass(frozen=True)
 class Head:
-    """Written by each append: the newest event of the run, and the hash of the previous head."""
+    """The row that each append writes: the hash of the run's newest event, and the hash of the previous head."""
 
     id: int
     run_id: str
@@ -51,7 +52,7 @@ HASHED_FIELDS = tuple(field.name for field in fields(Row) if field.name not in (
 
 @dataclass(frozen=True)
 class Verification:
-    """The result: what was checked, what is wrong, and the newest head, to be noted elsewhere."""
+    """The result of verifying the chain: counts, problems, and the newest head, to be noted outside the database."""
 
     runs: int
     events: int
@@ -60,7 +61,7 @@ class Verification:
 
 
 def canonical(value: Any) -> str:
-    """JSON with one possible text for each value."""
+    """Canonical JSON: each value has exactly one text, so that its hash is reproducible."""
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
 
@@ -101,9 +102,9 @@ def _problems_of_row(row: Row, before: Row | None) -> list[str]:
     where = f"run {row.run_id}, event {row.number} ({row.key})"
     problems = []
     if row.number != number + 1:
-        problems.append(f"run {row.run_id}: event {row.number} follows event {number}: one is missing")
+        problems.append(f"run {row.run_id}: event {row.number} follows event {number}: an event is missing")
     elif row.previous != previous:
-        problems.append(f"{where} does not follow the event before it: one was reordered or replaced")
+        problems.append(f"{where} does not follow the event before it: an event was reordered or replaced")
     if event_hash({name: getattr(row, name) for name in HASHED_FIELDS}) != row.hash:
         problems.append(f"{where} was changed")
     return problems
@@ -116,7 +117,7 @@ def _problems_of_heads(
     missing: set[str] = set()
     for position, head in enumerate(heads, start=1):
         if head.id != position or head.previous != previous:
-            problems.append(f"head {head.id} does not follow the head before it: one is missing")
+            problems.append(f"head {head.id} does not follow the head before it: a head is missing")
         if head_hash(head.id, head.run_id, head.number, head.event_hash, head.previous) != head.hash:
             problems.append(f"head {head.id} was changed")
         previous = head.hash

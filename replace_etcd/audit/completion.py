@@ -13,7 +13,7 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.admin_clusters import is_of_another, prefix_of
 from replace_etcd.temporal.runs import ReplacementRuns, UntoldEnd
 
-# A run records its end within seconds, and so does the workflow that puts back what an interrupted run left.
+# A run records its end within seconds, and so does the janitor when it restores an interrupted run's changes.
 SILENT_FOR = timedelta(seconds=60)
 TIMEOUT_SECONDS = 5.0
 
@@ -21,14 +21,14 @@ TIMEOUT_SECONDS = 5.0
 async def complete_audit(
     audit: AuditLog | None, runs: ReplacementRuns, recorded: Collection[str] = (), admin_cluster: str = ""
 ) -> None:
-    """Record the end of runs that nothing else records.
+    """Record in the audit the end of runs for which nothing else will record it.
 
-    These are runs that were ended from outside before they had written a replacement record, and runs whose input was
-    invalid, if the API has recorded the request. If there is or was a replacement record, the workflow that puts back
-    what the run left records its end. `recorded` are the runs with a record now. Those of another admin cluster are
-    left to its own workers, who know its records.
+    These are runs that were terminated or timed out before they had written a replacement record, and runs whose input
+    was invalid, if the API has recorded the request. If a run has or had a replacement record, the janitor records its
+    end. `recorded` holds the ids of the runs that have a record now. Runs of another admin cluster are left to its own
+    workers, which can read its records.
 
-    An error is only logged: the next search for interrupted replacements tries again.
+    An error is only logged, because the janitor's next sweep tries again.
     """
     if audit is None:
         return
@@ -46,7 +46,7 @@ async def _complete(
         if view.run_id in recorded or is_of_another(admin_cluster, view.workflow_id, view.user_cluster):
             continue
         end = await runs.untold_end(view.workflow_id, view.run_id)
-        # The record is deleted before the audit is written, so a restoration may still be about to write the end.
+        # The janitor deletes the record before it writes to the audit, so it may still be about to record the end.
         name = f"{prefix_of('', admin_cluster)}{view.user_cluster}"
         if end is not None and not await runs.is_restored(name, view.run_id):
             await audit.append([_end(view, end)])

@@ -1,4 +1,4 @@
-"""Events in the database: appended with their hashes, and read back."""
+"""Appends audit events to the database with their hashes, and reads them back."""
 
 from __future__ import annotations
 
@@ -58,7 +58,10 @@ def _append_head(connection: Connection, run_id: str, number: int, newest: str) 
 
 
 def _columns(event: AuditEvent) -> dict[str, object]:
-    """The admin cluster has no column: it is in the body, so that the schema stays that of the first release."""
+    """The column values of an event.
+
+    The admin cluster is stored in the body instead of a column, so that the schema stays that of the first release.
+    """
     fields = event.model_dump(mode="json")
     data = fields.pop("data")
     if name := fields.pop(ADMIN_CLUSTER, ""):
@@ -97,6 +100,6 @@ def _event(row: RowMapping) -> AuditEvent:
 
 
 def text_of(moment: datetime) -> str:
-    """UTC in a format that sorts as text."""
+    """Format a time as UTC text that sorts chronologically."""
     aware = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
     return aware.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")

@@ -1,4 +1,4 @@
-"""Rights of PostgreSQL roles: they may append and read, but not change or delete appended events."""
+"""Grants PostgreSQL roles the right to append and read audit events, but not to change or delete them."""
 
 from sqlalchemy import Engine, text
 from sqlalchemy.exc import DBAPIError

@@ -1,4 +1,4 @@
-"""Creates audit events from an exported history, for runs from before the audit.
+"""Creates audit events from an exported Temporal history, for runs that are older than the audit.
 
 It reads the output of `temporal workflow show -o json`. The history has the input, each activity with its times and its
 result, the accepted answers, and the end.
@@ -34,11 +34,11 @@ ANSWERS = {
 
 
 class InvalidHistory(Exception):
-    """The text is not the history of a replacement; the message follows the name of the file."""
+    """The text is not the history of a replacement; the message is worded to follow the file's name."""
 
 
 def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEvent]:
-    """The events of one exported history, which may be encrypted."""
+    """Convert one exported history, which may be encrypted, to audit events; raises `InvalidHistory`."""
     try:
         history = WorkflowHistory.from_json("", text)
     except (ParseError, ValueError, KeyError, TypeError) as error:
@@ -200,7 +200,10 @@ class _HistoryReader:
 
 
 def _run_id(events: list[HistoryEvent]) -> str:
-    """The history of a reset run begins with events of another run; its own id is in the event of the reset."""
+    """The run id of a history.
+
+    The history of a reset run begins with the events of the original run, so its own id is taken from the reset event.
+    """
     run_id = events[0].workflow_execution_started_event_attributes.original_execution_run_id
     for event in events:
         failed = event.workflow_task_failed_event_attributes

@@ -1,7 +1,8 @@
-"""The run that each idempotency key of the API has started.
+"""Stores which run each idempotency key of the API has started.
 
-A key is claimed before the start, so that only one of several API processes starts the run, and gets its run id after
-it. If the process dies in between, another one may take over the claim after a minute; after `give_up`, at once.
+A key is claimed before the start, so that only one of several API processes starts the run; the run id is stored after
+the start. If the process dies in between, another process may take over the claim after a minute, or immediately after
+`give_up`.
 """
 
 from dataclasses import dataclass, replace
@@ -16,11 +17,11 @@ GIVEN_UP = datetime.fromtimestamp(0, UTC)
 
 
 @dataclass(frozen=True)
-class Remembered:
-    """A key and its run; `run_id` is None until the run has started.
+class KeyEntry:
+    """The stored entry of an idempotency key; `run_id` is None until its run has started.
 
-    `is_ours`: the caller has to start the run, with this `workflow_id`. `taken_over`: an earlier caller may have
-    started it.
+    `is_ours` means that the caller holds the claim and has to start the run, with this `workflow_id`. `taken_over`
+    means that an earlier caller held the claim and may have started the run already.
     """
 
     key: str
@@ -37,15 +38,15 @@ class KeyConflict(Exception):
     """The key was used for a different request, or by another token."""
 
 
-def recall(connection: Connection, key: str) -> Remembered | None:
-    """The entry of a key."""
+def recall(connection: Connection, key: str) -> KeyEntry | None:
+    """The entry of an idempotency key; None if the key is unknown."""
     row = connection.execute(select(keys).where(keys.c.key == key)).one_or_none()
-    return None if row is None else _remembered(row)
+    return None if row is None else _entry(row)
 
 
 def claim(
     connection: Connection, key: str, token_name: str, request_digest: str, workflow_id: str
-) -> Remembered:
+) -> KeyEntry:
     """Claim the key to start its run, or get the run that it has started."""
     lock_appends(connection)
     now = datetime.now(UTC)
@@ -59,7 +60,7 @@ def claim(
             "claimed_at": now.isoformat(),
         }
         connection.execute(insert(keys).values(**values))
-        return Remembered(key, token_name, request_digest, workflow_id, None, now, is_ours=True)
+        return KeyEntry(key, token_name, request_digest, workflow_id, None, now, is_ours=True)
     if (found.token_name, found.request_digest) != (token_name, request_digest):
         raise KeyConflict(f"the key {key} was used for a different request; use a new one")
     if found.run_id is None and now - found.claimed_at > CLAIM_TIMEOUT:
@@ -70,14 +71,14 @@ def claim(
 
 def remember(
     connection: Connection, *, key: str, token_name: str, request_digest: str, workflow_id: str, run_id: str
-) -> Remembered:
-    """Store the run of a key; the first stored run stays."""
+) -> KeyEntry:
+    """Store the run of a key; if a run is stored already, keep and return that one."""
     found = claim(connection, key, token_name, request_digest, workflow_id)
     if found.run_id is not None:
         return found
     values = {"run_id": run_id, "workflow_id": workflow_id}
     connection.execute(update(keys).where(keys.c.key == key).values(**values))
-    return Remembered(key, token_name, request_digest, workflow_id, run_id, found.claimed_at)
+    return KeyEntry(key, token_name, request_digest, workflow_id, run_id, found.claimed_at)
 
 
 def release(connection: Connection, key: str) -> None:
@@ -91,6 +92,6 @@ def give_up(connection: Connection, key: str) -> None:
     connection.execute(without_run.values(claimed_at=GIVEN_UP.isoformat()))
 
 
-def _remembered(row: Row[tuple[object, ...]]) -> Remembered:
+def _entry(row: Row[tuple[object, ...]]) -> KeyEntry:
     values = dict(row._mapping)
-    return Remembered(**values | {"claimed_at": datetime.fromisoformat(values["claimed_at"])})
+    return KeyEntry(**values | {"claimed_at": datetime.fromisoformat(values["claimed_at"])})

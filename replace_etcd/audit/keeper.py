@@ -1,7 +1,7 @@
 """Access to the audit database from asyncio.
 
-The database is opened at its first use, so that the worker and the API start without it. If it does not answer, each
-caller decides how to continue.
+The database is opened at its first use, so that the worker and the API can start while it is down. If the database does
+not answer, each caller decides how to continue.
 """
 
 import asyncio
@@ -41,12 +41,12 @@ class AuditKeeper:
         return await asyncio.to_thread(question, await self._opened())
 
     async def append(self, events: Sequence[AuditEvent]) -> int:
-        """Append the events that are not stored yet, as those of the worker's admin cluster."""
+        """Append the events that are not stored yet, marked with the worker's admin cluster."""
         ours = [event.model_copy(update={"admin_cluster": self._admin_cluster}) for event in events]
         return await self.ask(lambda store: store.append(ours))
 
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
-        """Runs without a recorded end whose last event is older than that."""
+        """The runs without a recorded end whose last event is older than `before`."""
         return await self.ask(lambda store: store.unfinished(before))
 
     async def close(self) -> None:
@@ -55,14 +55,18 @@ class AuditKeeper:
             await asyncio.to_thread(self._store.close)
 
     async def _opened(self) -> AuditStore:
-        """Open it only once, even if several callers wait for it."""
+        """Return the store; it is opened only once, even if several callers are waiting."""
         async with self._opening:
             if self._store is None:
                 self._store = await asyncio.to_thread(self._open)
             return self._store
 
     def _open(self) -> AuditStore:
-        """After an error, fail at once for a moment instead of making every caller wait for the same error."""
+        """Open the store.
+
+        For `RETRY_SECONDS` after an error, raise that error again immediately, so that callers do not each wait for the
+        same timeout.
+        """
         if not self._url:
             raise AuditUnavailable(NO_AUDIT)
         if self._failed and time.monotonic() < self._failed[0]:

@@ -11,8 +11,8 @@ from replace_etcd.models.notice import Notice
 
 
 @dataclass(frozen=True)
-class Delivery:
-    """The receivers that accepted a notice, and the error of each other one."""
+class DeliveryResult:
+    """The result of sending a notice: the receivers that accepted it, and the error of each receiver that did not."""
 
     taken: list[str]
     refused: dict[str, str]
@@ -25,11 +25,11 @@ class AuditLog(Protocol):
         """Append the events that are not stored yet, and return their number; raises if that fails."""
 
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
-        """Runs without a recorded end whose last event is older than that."""
+        """The runs without a recorded end whose last event is older than `before`."""
 
 
 class Messenger(Protocol):
     """Sends notices."""
 
-    async def send(self, notice: Notice, *, but: Collection[str]) -> Delivery:
-        """Send it to every configured receiver except those in `but`."""
+    async def send(self, notice: Notice, *, but: Collection[str]) -> DeliveryResult:
+        """Send the notice to every configured receiver except those named in `but`."""

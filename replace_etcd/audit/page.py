@@ -1,4 +1,4 @@
-"""HTML pages, each a single file: one replacement and the list, from the audit, and the health of every etcd."""
+"""Renders self-contained HTML pages: one replacement, the list, a year, and the health of every etcd cluster."""
 
 import json
 from calendar import month_abbr
@@ -34,16 +34,16 @@ class MemberRow:
     change: str
 
 
-def replacement_page(story: ReplacementDetails) -> str:
+def replacement_page(details: ReplacementDetails) -> str:
     """One replacement as a self-contained HTML page."""
-    view = story.replacement
-    end = view.finished_at or story.events[-1].at
+    view = details.replacement
+    end = view.finished_at or details.events[-1].at
     return _template("replacement.html").render(
-        story=story,
+        details=details,
         view=view,
-        timeline=timeline_of(story),
-        members=member_rows(story.members_before, story.members_after),
-        questions=[event for event in story.events if event.kind in PEOPLE],
+        timeline=timeline_of(details),
+        members=member_rows(details.members_before, details.members_after),
+        questions=[event for event in details.events if event.kind in PEOPLE],
         took=lasted((end - view.started_at).total_seconds()),
         version=__version__,
     )
@@ -79,7 +79,7 @@ def survey_page(survey: Survey, admin_cluster: str = "", admin_clusters: Collect
 
 
 def member_rows(before: list[Member], after: list[Member]) -> list[MemberRow]:
-    """One row for each name: the new member has the same name as the old one, and a different id."""
+    """One row for each member name; the new member has the same name as the old member, and a different id."""
     names = dict.fromkeys(_name(member) for member in [*before, *after])
     return [
         _member_row(
@@ -110,7 +110,7 @@ def _described(member: Member) -> str:
 
 
 def _name(member: Member) -> str:
-    """A member that has not started has no name; its peer URL begins with that of its pod."""
+    """The member's name. A member that has not started has none, so its pod's name is taken from the peer URL."""
     return member.name or (member.peer_urls[0].partition("://")[2].partition(".")[0].partition(":")[0])
 
 

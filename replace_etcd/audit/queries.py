@@ -31,7 +31,7 @@ first = events.alias("first")
 
 
 class BadCursor(ValueError):
-    """A cursor that no page has returned."""
+    """The cursor is not one that a page of the list has returned."""
 
 
 def page_of(connection: Connection, filters: Filters, limit: int, cursor: str | None) -> Page:
@@ -49,7 +49,7 @@ def page_of(connection: Connection, filters: Filters, limit: int, cursor: str | 
 
 
 def find_run(connection: Connection, names: Sequence[str]) -> str | None:
-    """The newest run of one of these workflow ids, or the one run whose id begins with the first name."""
+    """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`."""
     for name in names:
         newest = _newest_first(first.c.workflow_id == name).limit(1)
         if found := connection.execute(newest).scalar():
@@ -60,7 +60,7 @@ def find_run(connection: Connection, names: Sequence[str]) -> str | None:
 
 
 def unfinished(connection: Connection, before: datetime) -> list[ReplacementView]:
-    """Runs without a recorded end whose last event is older than that."""
+    """The runs without a recorded end whose last event is older than `before`."""
     without_end = select(first.c.run_id).where(first.c.number == FIRST, _last_outcome().is_(None))
     query = (
         select(events.c.run_id)
@@ -116,19 +116,22 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
 
 
 def _has(*conditions: ColumnElement[bool]) -> ColumnElement[bool]:
-    """Whether the run has such an event."""
+    """The SQL condition that the run has an event which meets the conditions."""
     return exists().where(events.c.run_id == first.c.run_id, *conditions)
 
 
 def _names(person: str) -> ColumnElement[bool]:
-    """Whether the event is somebody's request or answer. In free text the quotes are escaped, so it cannot match."""
+    """The SQL condition that an event is this person's request or answer.
+
+    Free text cannot match by accident, because its quotes are escaped in the JSON.
+    """
     named = json.dumps(person, ensure_ascii=False)  # as in `chain.canonical`
     fields = (f'"{field}":{named}' for field in ("requested_by", "started_by", "by"))
     return or_(*(events.c.body.icontains(field, autoescape=True) for field in fields))
 
 
 def _user_cluster() -> ScalarSelect[str | None]:
-    """For a run whose first event does not name it, such as an answer that was rejected."""
+    """A subquery for the user cluster of a run whose first event, such as a rejected answer, does not name it."""
     return (
         select(events.c.user_cluster)
         .where(events.c.run_id == first.c.run_id, events.c.user_cluster.is_not(None))
@@ -138,7 +141,7 @@ def _user_cluster() -> ScalarSelect[str | None]:
 
 
 def _last_outcome() -> ScalarSelect[str | None]:
-    """The outcome of the run; an interrupted one may have two."""
+    """A subquery for the run's latest outcome; an interrupted run may have two."""
     return (
         select(events.c.outcome)
         .where(events.c.run_id == first.c.run_id, events.c.outcome.is_not(None))
@@ -153,7 +156,7 @@ def _cursor(began: str, run_id: str) -> str:
 
 
 def _position(connection: Connection, cursor: str) -> tuple[str, str]:
-    """Where a page begins: after the run that a `next_cursor` names, or whose id a person has typed."""
+    """The start time and id of the run after which a page begins; the cursor is a `next_cursor` or a plain run id."""
     try:
         text = base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)).decode()
         version, began, run_id = text.split("|", 2)
@@ -164,4 +167,4 @@ def _position(connection: Connection, cursor: str) -> tuple[str, str]:
     its_time = select(first.c.at).where(first.c.run_id == cursor, first.c.number == FIRST)
     if found := connection.execute(its_time).scalar():
         return str(found), cursor
-    raise BadCursor("this is not the cursor of any page; leave it out to begin with the newest")
+    raise BadCursor("the cursor belongs to no page; leave it out to begin with the newest replacement")

@@ -1,6 +1,6 @@
 """Sends notices to a signed webhook, to a chat with Slack's format, and to PagerDuty.
 
-Errors never contain the URL, because that of a chat is a secret. docs/audit.md describes the formats.
+Errors never contain the URL, because a chat's webhook URL is a secret. docs/audit.md describes the formats.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from typing import Any, Self
 
 import aiohttp
 
-from replace_etcd.audit.log import Delivery
+from replace_etcd.audit.log import DeliveryResult
 from replace_etcd.models.notice import Notice, WaitReason, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
@@ -33,7 +33,7 @@ SEVERITIES = {
 
 @dataclass(frozen=True)
 class Receiver:
-    """A URL, and the function that formats a notice for it."""
+    """One destination of notices: its name, its URL, and the function that formats a notice for it."""
 
     name: str
     url: str
@@ -69,21 +69,21 @@ class Receivers:
             )
         return cls(found, seconds=settings.notify_seconds) if found else None
 
-    async def send(self, notice: Notice, *, but: Collection[str]) -> Delivery:
-        """Send it to all receivers at the same time, except those in `but`."""
+    async def send(self, notice: Notice, *, but: Collection[str]) -> DeliveryResult:
+        """Send the notice concurrently to all receivers except those named in `but`."""
         receivers = [receiver for receiver in self._receivers if receiver.name not in but]
         timeout = aiohttp.ClientTimeout(total=self._seconds)
         async with aiohttp.ClientSession(timeout=timeout) as session:
             problems = await asyncio.gather(*(_post(session, receiver, notice) for receiver in receivers))
         results = dict(zip((receiver.name for receiver in receivers), problems, strict=True))
-        return Delivery(
+        return DeliveryResult(
             taken=[name for name, problem in results.items() if not problem],
             refused={name: problem for name, problem in results.items() if problem},
         )
 
 
 async def _post(session: aiohttp.ClientSession, receiver: Receiver, notice: Notice) -> str:
-    """The error; empty if the receiver accepted it."""
+    """Post the notice to one receiver; return the error, or an empty string if the receiver accepted it."""
     body, headers = receiver.write(notice)
     headers |= {"Content-Type": "application/json", "User-Agent": "replace-etcd"}
     try:
@@ -106,7 +106,7 @@ def signed(body: bytes, delivery: str, secret: bytes | None, now: int | None = N
 
 
 def chat(notice: Notice) -> tuple[bytes, Headers]:
-    """The format of Slack's incoming webhooks, with its three control characters escaped."""
+    """Format a notice for Slack's incoming webhooks, with Slack's three control characters escaped."""
     text = sentence(notice).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return _json({"text": text})
 

@@ -85,7 +85,7 @@ INDICES = (
     ),
     _index("of_people", events.c.run_id, only=events.c.kind.in_(OF_PEOPLE)),
 )
-"""With them a page of a list takes as long with 100,000 runs as with 100."""
+"""With these indices, a page of the list takes as long with 100,000 runs as with 100."""
 
 heads = Table(
     "audit_heads",
@@ -110,11 +110,11 @@ keys = Table(
 
 
 class AuditUnavailable(Exception):
-    """The database cannot be used; the text says why and what to do."""
+    """The audit database cannot be used; the message says why and what to do."""
 
 
 def engine_of(url: str) -> Engine:
-    """The engine for the URL in `REPLACE_ETCD_AUDIT`; it connects later."""
+    """Create the engine for the URL in `REPLACE_ETCD_AUDIT`, without connecting yet."""
     try:
         parsed = make_url(url)
     except ArgumentError:
@@ -156,7 +156,7 @@ def _postgresql(url: URL) -> Engine:
     options = f"-c statement_timeout={2 * TIMEOUT_SECONDS}s -c lock_timeout={TIMEOUT_SECONDS}s"
     return create_engine(
         url.set(drivername="postgresql+psycopg"),
-        # Without an encoding, a database of SQL_ASCII answers with bytes.
+        # Without an encoding, a SQL_ASCII database returns bytes.
         connect_args={"connect_timeout": TIMEOUT_SECONDS, "options": options, "client_encoding": "utf8"},
         pool_pre_ping=True,
         pool_size=4,
@@ -164,13 +164,13 @@ def _postgresql(url: URL) -> Engine:
 
 
 def lock_appends(connection: Connection) -> None:
-    """Let no other transaction append until this one ends; SQLite's `BEGIN IMMEDIATE` has done so already."""
+    """Block appends by other transactions until this one ends; in SQLite, `BEGIN IMMEDIATE` has done so already."""
     if connection.dialect.name == "postgresql":
         connection.execute(text("SELECT pg_advisory_xact_lock(:number)"), {"number": APPEND_LOCK})
 
 
 def read_one_snapshot(connection: Connection) -> None:
-    """Let this transaction see nothing that is appended meanwhile; SQLite always does."""
+    """Hide concurrent appends from this transaction; SQLite always does so."""
     if connection.dialect.name == "postgresql":
         connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
 
@@ -198,9 +198,10 @@ def _upgrade(connection: Connection) -> None:
 
 
 def _create_missing_indices(connection: Connection) -> None:
-    """They are no new version of the schema, which would lock out the release before during an upgrade.
+    """Create the indices that the database lacks.
 
-    In PostgreSQL only the owner may create them. Until then, lists only take longer.
+    The indices are not a migration, because a new schema version would lock out the previous release during an upgrade.
+    In PostgreSQL only the owner of the tables may create them; until then, lists are merely slower.
     """
     known = {index["name"] for index in inspect(connection).get_indexes("audit_events")}
     missing = [index for index in INDICES if index.name not in known]

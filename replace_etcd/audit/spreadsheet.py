@@ -1,4 +1,4 @@
-"""The list of replacements as CSV whose text no spreadsheet takes for a formula.
+"""Writes the list of replacements as CSV, escaped so that no spreadsheet evaluates a text as a formula.
 
 A spreadsheet may split a line at semicolons or tabs instead of commas, and then begins a cell in the middle of a text.
 """
@@ -12,7 +12,7 @@ from replace_etcd.audit.views import ReplacementView
 
 BEGINS_A_FORMULA = re.compile(r"""(^|[,;|\t\r\n"'])(?=\s*[=+\-@\uff1d\uff0b\uff0d\uff20])""")
 BYTE_ORDER_MARK = "\ufeff"
-"""Excel takes a file for UTF-8 only if it begins with this."""
+"""Excel reads a CSV file as UTF-8 only if the file begins with this mark."""
 COLUMNS = (*ReplacementView.model_fields, "took_seconds")
 
 

@@ -13,13 +13,13 @@ from sqlalchemy import Connection, Engine, select
 from sqlalchemy.exc import ProgrammingError, SQLAlchemyError
 
 from replace_etcd.audit import chain, events, idempotency, queries, schema
-from replace_etcd.audit.idempotency import KeyConflict, Remembered
+from replace_etcd.audit.idempotency import KeyConflict, KeyEntry
 from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails, ReplacementView, story_of
 from replace_etcd.models.audit import AuditEvent, EventKind
 
-__all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "Remembered"]
+__all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
 
 
 class AuditStore:
@@ -83,12 +83,12 @@ class AuditStore:
                 return
 
     def show(self, run_id: str) -> ReplacementDetails | None:
-        """Everything about one run; None if there is no event of it."""
+        """The details of one run; None if the audit has no event of that run."""
         found = self.events_of(run_id)
         return story_of(found) if found else None
 
     def find(self, *names: str) -> str | None:
-        """The run id for what a person types: a run id or its beginning, or a workflow id."""
+        """Resolve a run id, a unique prefix of a run id, or a workflow id to a run id; None if nothing matches."""
         with self._read() as connection:
             return queries.find_run(connection, names)
 
@@ -103,12 +103,12 @@ class AuditStore:
             return events.events_of(connection, run_id)
 
     def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
-        """Runs without a recorded end whose last event is older than that."""
+        """The runs without a recorded end whose last event is older than `before`."""
         with self._read() as connection:
             return queries.unfinished(connection, before)
 
     def verify(self, noted_head: str | None = None) -> chain.Verification:
-        """Recompute every hash; the head of an earlier verification must still be there."""
+        """Recompute every hash; `noted_head`, the head of an earlier verification, must still exist."""
         rows = select(schema.events).order_by(schema.events.c.run_id, schema.events.c.number)
         with self._read() as connection:
             schema.read_one_snapshot(connection)
@@ -120,15 +120,19 @@ class AuditStore:
                 noted_head=noted_head,
             )
 
-    def claim(self, key: str, token_name: str, request_digest: str, workflow_id: str) -> Remembered:
-        """Before a start: `is_ours` if the caller has to start the run; raises `KeyConflict`."""
+    def claim(self, key: str, token_name: str, request_digest: str, workflow_id: str) -> KeyEntry:
+        """Claim an idempotency key before a start.
+
+        `is_ours` in the result means that the caller has to start the run. Raises `KeyConflict` if the key was used for
+        another request.
+        """
         with self._write() as connection:
             return idempotency.claim(connection, key, token_name, request_digest, workflow_id)
 
     def remember(
         self, key: str, token_name: str, request_digest: str, workflow_id: str, run_id: str
-    ) -> Remembered:
-        """After a start: store the run of the key; returns an earlier run if there is one."""
+    ) -> KeyEntry:
+        """Store the run of an idempotency key after the start; if a run is stored already, return that one."""
         with self._write() as connection:
             return idempotency.remember(
                 connection,
@@ -139,18 +143,18 @@ class AuditStore:
                 run_id=run_id,
             )
 
-    def recall(self, key: str) -> Remembered | None:
-        """The entry of a key."""
+    def recall(self, key: str) -> KeyEntry | None:
+        """The entry of an idempotency key; None if the key is unknown."""
         with self._read() as connection:
             return idempotency.recall(connection, key)
 
     def release(self, key: str) -> None:
-        """After a refused start: the key can be used again."""
+        """Delete the claim on a key after a refused start, so that the key can be used again."""
         with self._write() as connection:
             idempotency.release(connection, key)
 
     def give_up(self, key: str) -> None:
-        """After a start with an unknown result: the next request takes over the claim."""
+        """Give up the claim on a key after a start whose outcome is unknown, so that the next request takes it over."""
         with self._write() as connection:
             idempotency.give_up(connection, key)
 

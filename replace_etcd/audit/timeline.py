@@ -14,15 +14,15 @@ from replace_etcd.models.audit import EventKind
 
 LEFT, WIDTH, ROW, TOP = 330.0, 1000.0, 24.0, 26.0
 THINNEST = 3.0
-LONGEST_GAP = 0.12  # longer ones are shortened; as a part of the time that all steps took
+LONGEST_GAP = 0.12  # longer gaps are shortened; a fraction of the time that all steps took
 GAP_WIDTH = 46.0
-NO_ANSWERS = (EventKind.REJECTED, EventKind.ALERT)  # they do not end a wait
+NO_ANSWERS = (EventKind.REJECTED, EventKind.ALERT)  # these events do not end a wait
 TICK_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200, 86400)
 
 
 @dataclass(frozen=True)
 class Bar:
-    """A step."""
+    """The bar of one step in the timeline."""
 
     x: float
     width: float
@@ -35,7 +35,7 @@ class Bar:
 
 @dataclass(frozen=True)
 class Band:
-    """A time without protection, or a wait; `is_open` if it had not ended."""
+    """The band of a period without protection, or of a wait; `is_open` if the period had not ended."""
 
     label: str
     x: float
@@ -57,7 +57,7 @@ class Tick:
 
 @dataclass(frozen=True)
 class Timeline:
-    """The whole drawing."""
+    """The bars, bands and ticks of one replacement's timeline."""
 
     height: float
     bars: list[Bar]
@@ -68,7 +68,7 @@ class Timeline:
 
 @dataclass(frozen=True)
 class Window:
-    """The times of a band."""
+    """A period that the timeline draws as a band."""
 
     label: str
     css: str
@@ -119,33 +119,33 @@ class _Scale:
         return found + middles
 
 
-def timeline_of(story: ReplacementDetails) -> Timeline | None:
-    """The timeline; None if there are no steps."""
-    if not story.steps:
+def timeline_of(details: ReplacementDetails) -> Timeline | None:
+    """Lay out the timeline of a replacement; None if it has no steps."""
+    if not details.steps:
         return None
-    begin = min(story.replacement.started_at, story.steps[0].started_at)
-    end = max([step.finished_at for step in story.steps] + [event.at for event in story.events])
-    scale = _Scale(begin, end, [(step.started_at, step.finished_at) for step in story.steps])
-    bands = [_band(window, scale, number) for number, window in enumerate(windows(story, end))]
+    begin = min(details.replacement.started_at, details.steps[0].started_at)
+    end = max([step.finished_at for step in details.steps] + [event.at for event in details.events])
+    scale = _Scale(begin, end, [(step.started_at, step.finished_at) for step in details.steps])
+    bands = [_band(window, scale, number) for number, window in enumerate(windows(details, end))]
     first = TOP + ROW * len(bands) + (8 if bands else 0)
-    bars = [_bar(step, scale, first + ROW * number) for number, step in enumerate(story.steps)]
+    bars = [_bar(step, scale, first + ROW * number) for number, step in enumerate(details.steps)]
     return Timeline(first + ROW * len(bars) + 26, bars, bands, scale.ticks())
 
 
-def windows(story: ReplacementDetails, end: datetime) -> list[Window]:
+def windows(details: ReplacementDetails, end: datetime) -> list[Window]:
     """When the PodDisruptionBudget or the fault tolerance was missing, and when the run waited."""
     found = [
         Window("no PodDisruptionBudget", "nobudget", span.begin, span.end, span.is_open)
-        for span in without_budget(story.steps, end)
+        for span in without_budget(details.steps, end)
     ]
-    if len(story.steps) > 1 and story.replacement.outcome not in CHANGED_NOTHING:
-        span = without_fault_tolerance(story.replacement.started_at, story.steps, end)
+    if len(details.steps) > 1 and details.replacement.outcome not in CHANGED_NOTHING:
+        span = without_fault_tolerance(details.replacement.started_at, details.steps, end)
         found.append(Window("no fault tolerance", "nofault", span.begin, span.end, span.is_open))
-    return found + _waits(story, end)
+    return found + _waits(details, end)
 
 
 def lasted(seconds: float) -> str:
-    """A duration with a suitable unit."""
+    """Format a duration in a suitable unit."""
     if seconds < 10:
         return f"{seconds:.1f} s".replace(".0 s", " s")
     if seconds < 120:
@@ -155,13 +155,13 @@ def lasted(seconds: float) -> str:
     return f"{seconds / 3600:.1f} h" if seconds < 2 * 86400 else f"{seconds / 86400:.1f} days"
 
 
-def _waits(story: ReplacementDetails, end: datetime) -> list[Window]:
-    """Each question to people, until the next event."""
+def _waits(details: ReplacementDetails, end: datetime) -> list[Window]:
+    """The periods in which the run waited for an operator: from each question to the event that follows it."""
     found = []
-    for number, event in enumerate(story.events):
+    for number, event in enumerate(details.events):
         if event.kind is EventKind.ASKED:
             label = "waits for a person"
-            later = [later.at for later in story.events[number + 1 :] if later.kind not in NO_ANSWERS]
+            later = [later.at for later in details.events[number + 1 :] if later.kind not in NO_ANSWERS]
             found.append(Window(label, "waits", event.at, later[0] if later else end, not later))
     return found
 

@@ -1,4 +1,4 @@
-"""When a replacement left the survivors without protection: for the audit's timeline, and for the metrics."""
+"""Computes the periods in which a replacement left the survivors unprotected, for the timeline and the metrics."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ CHANGED_NOTHING = (Outcome.PLANNED, Outcome.REFUSED, Outcome.DECLINED)
 
 @dataclass(frozen=True)
 class Span:
-    """A time without protection; `is_open` if it had not ended."""
+    """A period without protection; `is_open` if it had not ended."""
 
     begin: datetime
     end: datetime
@@ -20,12 +20,12 @@ class Span:
 
     @property
     def seconds(self) -> float:
-        """How long it was."""
+        """The length of the period."""
         return (self.end - self.begin).total_seconds()
 
 
 def without_budget(steps: Sequence[Step], now: datetime) -> list[Span]:
-    """From each deletion of the PodDisruptionBudget until there is one again."""
+    """The periods from each deletion of the PodDisruptionBudget until a PodDisruptionBudget exists again."""
     return [
         _until(_done(steps[number:], PROTECTED), step.started_at, now)
         for number, step in enumerate(steps)
@@ -34,7 +34,7 @@ def without_budget(steps: Sequence[Step], now: datetime) -> list[Span]:
 
 
 def without_fault_tolerance(began: datetime, steps: Sequence[Step], now: datetime) -> Span:
-    """From the beginning of the replacement until the new member is a voter."""
+    """The period from the start of the replacement until the new member is a voter."""
     return _until(_done(steps, ("wait_for_voter",)), began, now)
 
 

@@ -1,4 +1,4 @@
-"""Computes a replacement from its events; no I/O."""
+"""Computes the summary and the details of a replacement from its audit events; no I/O."""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -17,12 +17,12 @@ NOT_RECORDED = "not recorded"
 
 
 def in_words(user_cluster: str, admin_cluster: str) -> str:
-    """A user cluster for people, with the name of its admin cluster if that has one."""
+    """A user cluster for display, followed by its admin cluster if that has a name."""
     return f"{user_cluster} ({admin_cluster})" if admin_cluster else user_cluster
 
 
 class Filters(Input):
-    """Filters of a list; the times are those of the start."""
+    """Filters for the list of replacements; `since` and `until` apply to the start time."""
 
     admin_cluster: str | None = None
     user_cluster: str | None = None
@@ -30,16 +30,16 @@ class Filters(Input):
     incident: str | None = None
     outcome: Outcome | None = None
     person: FreeText | None = None
-    """Who requested it, or answered it; without regard to case."""
+    """Who requested the replacement or answered it; case-insensitive."""
     since: datetime | None = None
     until: datetime | None = None
     plans: bool = False
 
 
 class ReplacementView(Message):
-    """One replacement in a list; without `outcome` its end is not recorded.
+    """The summary of one replacement, as lists show it; `outcome` is None if its end is not recorded.
 
-    `waiting_for` is its last question to people, if no answer is recorded.
+    `waiting_for` is the run's last question to an operator, if no answer is recorded.
     """
 
     run_id: str
@@ -60,12 +60,15 @@ class ReplacementView(Message):
 
     @property
     def where(self) -> str:
-        """The user cluster for people."""
+        """The user cluster for display, with its admin cluster."""
         return in_words(self.user_cluster, self.admin_cluster)
 
     @property
     def outcome_in_words(self) -> str:
-        """The outcome for people, who are to tell a plan that was refused from a replacement; empty without one."""
+        """The outcome for display; empty if there is none.
+
+        A dry run gets the prefix "plan", so that a refused plan is not mistaken for a refused replacement.
+        """
         if self.outcome is None:
             return ""
         of_plan = self.dry_run and self.outcome is not Outcome.PLANNED
@@ -73,21 +76,21 @@ class ReplacementView(Message):
 
     @property
     def took(self) -> timedelta | None:
-        """How long it ran; None if its end is not recorded."""
+        """How long the replacement ran; None if its end is not recorded."""
         return self.finished_at - self.started_at if self.finished_at else None
 
     @property
     def who_asked(self) -> str:
-        """For people and in JSON; never empty."""
+        """Who requested the replacement, for display and for JSON; never empty."""
         return self.requested_by or NOT_RECORDED
 
     @field_serializer("requested_by")
     def _name_somebody(self, _: str | None) -> str | None:
-        return self.who_asked  # clients of the release know the field as one that may be null
+        return self.who_asked  # released clients know this field as nullable, so its type stays
 
 
 class Page(Message):
-    """A page of a list, the newest first; `next_cursor` gets the next one, and is None on the last."""
+    """One page of replacements, the newest first; `next_cursor` requests the next page, and is None on the last."""
 
     items: list[ReplacementView]
     next_cursor: str | None = None
@@ -116,7 +119,7 @@ class ReplacementDetails(Message):
 
 
 def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
-    """The view of one run; the events need not include its steps."""
+    """Summarise one run from its events, which need not include the steps."""
     first = events[0]
     started = _last(events, EventKind.STARTED) or _last(events, EventKind.REQUESTED)
     approved = _last(events, EventKind.APPROVED)
@@ -142,7 +145,7 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
 
 
 def story_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
-    """Everything about one run."""
+    """Compute the details of one run from all its events."""
     started, planned = _last(events, EventKind.STARTED), _last(events, EventKind.PLANNED)
     finished, end = _last(events, EventKind.FINISHED), _last(events, *ENDS)
     first_plan = next((event for event in events if event.kind is EventKind.PLANNED), None)

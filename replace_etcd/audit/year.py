@@ -1,4 +1,4 @@
-"""Sums up the replacements of one year: a calendar, the outcomes, and what was replaced more than once."""
+"""Summarises the replacements of one year: a calendar, the outcomes, and the members replaced more than once."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from replace_etcd.models.result import Outcome
 if TYPE_CHECKING:
     from replace_etcd.audit.store import AuditStore
 
-MOST_NAMED = 5
+MAX_REPEATED = 5
 GOOD = (Outcome.REPLACED, Outcome.PLANNED)
 BAD = (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
 WORST_FIRST = ("bad", "open", "mild", "good")
@@ -23,7 +23,7 @@ WORST_FIRST = ("bad", "open", "mild", "good")
 
 @dataclass(frozen=True)
 class Day:
-    """A day with replacements; `state` is that of the worst of them: good, mild, open or bad."""
+    """A day with replacements; `state` is the worst of their states: good, mild, open or bad."""
 
     date: str
     count: int
@@ -31,7 +31,7 @@ class Day:
 
 
 @dataclass(frozen=True)
-class Repeated:
+class RepeatedReplacement:
     """A member that was replaced more than once."""
 
     user_cluster: str
@@ -41,7 +41,7 @@ class Repeated:
 
     @property
     def where(self) -> str:
-        """The user cluster for people."""
+        """The user cluster for display, with its admin cluster."""
         return in_words(self.user_cluster, self.admin_cluster)
 
 
@@ -52,11 +52,11 @@ class Year:
     year: int
     total: int
     outcomes: dict[str, int]
-    """The number of each outcome; `no end recorded` for those that have none."""
+    """The number of replacements with each outcome; those without an outcome count as `no end recorded`."""
     median_seconds: float | None
-    """How long those that replaced a member took."""
+    """The median duration of the runs that replaced a member."""
     days: list[Day]
-    repeated: list[Repeated]
+    repeated: list[RepeatedReplacement]
 
     def month(self, number: int) -> list[Day | None]:
         """The days of a month; None for a day without a replacement."""
@@ -70,14 +70,14 @@ class Year:
 
 
 def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
-    """Sum up a year of the audit."""
+    """Read the replacements of a year from the audit, and summarise them."""
     begin = datetime(number, 1, 1, tzinfo=UTC)
     end = datetime(number + 1, 1, 1, tzinfo=UTC)
     return sum_up(number, [*store.each(filters.model_copy(update={"since": begin, "until": end}))])
 
 
 def sum_up(number: int, views: Sequence[ReplacementView]) -> Year:
-    """Sum up the replacements of a year."""
+    """Summarise the replacements of a year."""
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
     outcomes = Counter(view.outcome.value if view.outcome else "no end recorded" for view in views)
     members = Counter(
@@ -92,15 +92,15 @@ def sum_up(number: int, views: Sequence[ReplacementView]) -> Year:
         median_seconds=round(median(took), 1) if took else None,
         days=_days(views),
         repeated=[
-            Repeated(user_cluster, replica or "?", count, admin_cluster)
-            for (admin_cluster, user_cluster, replica), count in members.most_common(MOST_NAMED)
+            RepeatedReplacement(user_cluster, replica or "?", count, admin_cluster)
+            for (admin_cluster, user_cluster, replica), count in members.most_common(MAX_REPEATED)
             if count > 1
         ],
     )
 
 
 def state_of(view: ReplacementView) -> str:
-    """How it stands, in one word: good, mild, open or bad."""
+    """The state of a replacement as a CSS class: good, mild, open (no end is recorded) or bad."""
     if view.outcome is None:
         return "open"
     return "good" if view.outcome in GOOD else "bad" if view.outcome in BAD else "mild"

@@ -1,1 +1,1 @@
-"""What the worker tells an organisation's monitoring: metrics for Prometheus, traces for OpenTelemetry."""
+"""The worker's monitoring: metrics for Prometheus, and traces for OpenTelemetry."""

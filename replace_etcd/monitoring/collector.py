@@ -9,9 +9,9 @@ import structlog
 from temporalio.client import Client
 from temporalio.runtime import Runtime
 
-from replace_etcd.monitoring.etcd_clusters import EtcdClusters
+from replace_etcd.monitoring.etcd_clusters import EtcdClusterMetrics
 from replace_etcd.monitoring.gauges import Gauge, Gauges, Reading
-from replace_etcd.monitoring.replacements import Replacements
+from replace_etcd.monitoring.replacements import ReplacementMetrics
 
 REPLACEMENTS_SECONDS = 30.0
 ETCD_CLUSTERS_SECONDS = 120.0
@@ -25,7 +25,7 @@ READ_AT = Gauge(
 
 @asynccontextmanager
 async def collecting(client: Client, task_queue: str, runtime: Runtime | None) -> AsyncIterator[None]:
-    """Read everything at intervals; without a runtime that serves metrics, do nothing."""
+    """Refresh all gauges periodically while the block runs; do nothing if there is no runtime that serves metrics."""
     if runtime is None:
         yield
         return
@@ -33,8 +33,8 @@ async def collecting(client: Client, task_queue: str, runtime: Runtime | None) -
     tasks = [
         asyncio.create_task(collector.repeat(*each))
         for each in (
-            ("replacements", Replacements(client, task_queue).read, REPLACEMENTS_SECONDS),
-            ("etcd_clusters", EtcdClusters(client, task_queue).read, ETCD_CLUSTERS_SECONDS),
+            ("replacements", ReplacementMetrics(client, task_queue).read, REPLACEMENTS_SECONDS),
+            ("etcd_clusters", EtcdClusterMetrics(client, task_queue).read, ETCD_CLUSTERS_SECONDS),
         )
     ]
     try:
@@ -46,15 +46,18 @@ async def collecting(client: Client, task_queue: str, runtime: Runtime | None) -
 
 
 class Collector:
-    """Reads, and notes when it did; an error ends neither the worker nor the next reading."""
+    """Refreshes gauges and records the time of each refresh; an error stops neither the worker nor the next refresh."""
 
     def __init__(self, gauges: Gauges) -> None:
         self._gauges = gauges
         self._read_at = dict.fromkeys(READ_AT.values, time.time())
-        """What was never read counts from the start."""
+        """The time of each source's last successful read; until the first one, the time of the worker's start."""
 
     async def repeat(self, source: str, read: Callable[[], Awaitable[Reading]], interval: float) -> None:
-        """Read at once, then at full intervals of the clock, so that workers ask together and share an answer."""
+        """Read the source now, and then at each multiple of the interval.
+
+        The multiples are those of the clock, so that all workers read at the same time and share one survey.
+        """
         while True:
             try:
                 self._gauges.set(await read())

@@ -1,4 +1,4 @@
-"""Counts the etcd clusters of the admin cluster by what they can still bear, as `replace-etcd survey` sees them."""
+"""Counts the etcd clusters of the admin cluster by their remaining fault tolerance, from a survey."""
 
 from collections import Counter
 
@@ -19,15 +19,15 @@ HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN = STATES = (
 CLUSTERS = Gauge("replace_etcd_etcd_clusters", "etcd clusters by their state.", "state", STATES)
 
 
-class EtcdClusters:
-    """The etcd clusters that the workers of one task queue may see."""
+class EtcdClusterMetrics:
+    """Reads the metrics of the etcd clusters that the workers of one task queue can access."""
 
     def __init__(self, client: Client, task_queue: str) -> None:
         self._client = client
         self._task_queue = task_queue
 
     async def read(self) -> Reading:
-        """Workers that ask at the same time share one survey."""
+        """Run a survey and count its etcd clusters by state; workers that read at the same time share one survey."""
         survey = await ask_worker(
             self._client,
             self._task_queue,
@@ -42,12 +42,12 @@ class EtcdClusters:
 
 
 def states(survey: Survey) -> Counter[str]:
-    """How many are in each state; the survey lists those with a member that is not healthy."""
+    """The number of etcd clusters in each state; the survey lists only those with an unhealthy member."""
     return Counter(map(state, survey.etcds)) + Counter({HEALTHY: survey.seen - len(survey.etcds)})
 
 
 def state(etcd: SurveyedEtcd) -> str:
-    """What it can still bear, after its failed members."""
+    """The state of one etcd cluster, by how many more member failures it can tolerate."""
     health = Counter(member.health for member in etcd.members)
     voters, failed = len(etcd.members), health[Health.FAILED]
     spare = tolerance(voters, voters - failed)

@@ -1,4 +1,4 @@
-"""Computes the metrics of replacements from what Temporal says of them; no I/O."""
+"""Computes the metrics of replacements from the runs that Temporal reports; no I/O."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -11,7 +11,7 @@ from replace_etcd.models.result import Outcome, Progress, Step
 from replace_etcd.monitoring.gauges import Gauge, Reading
 
 DAY = timedelta(days=1)
-HALF_WAY = (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
+UNFINISHED_OUTCOMES = (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
 
 RUNNING = Gauge("replace_etcd_replacements_running", "Running replacements.", "phase", tuple(Phase))
 ENDED = Gauge(
@@ -26,20 +26,21 @@ UNFINISHED = Gauge(
 )
 WAITING = Gauge(
     "replace_etcd_waiting_seconds",
-    "How long a person has been waited for; the longest.",
+    "The longest time that a running replacement has been waiting for an operator.",
     "waiting_for",
     ("approval", "resolve", "node"),
 )
 RUNNING_OR_ENDED = ("running", "ended")
 WITHOUT_BUDGET = Gauge(
     "replace_etcd_without_budget_seconds",
-    "Time without a PodDisruptionBudget; the longest, up to now, and of replacements that ended in 24 hours.",
+    "The longest time without a PodDisruptionBudget, of running replacements and of those ended in the last 24 hours.",
     "replacements",
     RUNNING_OR_ENDED,
 )
 WITHOUT_FAULT_TOLERANCE = Gauge(
     "replace_etcd_without_fault_tolerance_seconds",
-    "Time from the start until the new member is a voter; the longest, as above.",
+    "The longest time from the start until the new member is a voter, of running replacements and of those ended in"
+    " the last 24 hours.",
     "replacements",
     RUNNING_OR_ENDED,
 )
@@ -58,12 +59,12 @@ class Run:
 
     @property
     def without_budget(self) -> list[Span]:
-        """Its times without a PodDisruptionBudget; of a running one, only that which has not ended."""
+        """The periods without a PodDisruptionBudget; for a running replacement, only a period that has not ended."""
         return self._relevant(without_budget(self.steps, self._now))
 
     @property
     def without_fault_tolerance(self) -> list[Span]:
-        """Its time without the new member, if it changed anything."""
+        """The period until the new member became a voter; empty if the replacement changed nothing."""
         if not self.steps or self.outcome in CHANGED_NOTHING:
             return []
         return self._relevant([without_fault_tolerance(self.started_at, self.steps, self._now)])
@@ -76,8 +77,8 @@ class Run:
         return [span for span in spans if span.is_open or self.ended_at]
 
 
-def figures(runs: Sequence[Run], told: Iterable[Progress], now: datetime) -> Reading:
-    """All metrics of these replacements, and of what running ones have `told`."""
+def figures(runs: Sequence[Run], reported: Iterable[Progress], now: datetime) -> Reading:
+    """Compute all metrics of the replacements from their runs, and from the progress that running ones report."""
     running = [run for run in runs if run.ended_at is None]
     today = [run for run in runs if run.ended_at and now - run.ended_at < DAY]
     newest = {run.workflow_id: run for run in sorted(runs, key=lambda run: run.started_at)}
@@ -85,8 +86,8 @@ def figures(runs: Sequence[Run], told: Iterable[Progress], now: datetime) -> Rea
     return {
         RUNNING: Counter(run.phase for run in running),
         ENDED: Counter(run.outcome for run in today if run.outcome),
-        UNFINISHED: {"": sum(run.outcome in HALF_WAY for run in newest.values())},
-        WAITING: _waiting(told, now),
+        UNFINISHED: {"": sum(run.outcome in UNFINISHED_OUTCOMES for run in newest.values())},
+        WAITING: _waiting(reported, now),
         WITHOUT_BUDGET: {
             key: _longest(span for run in some for span in run.without_budget) for key, some in either.items()
         },
@@ -101,9 +102,9 @@ def _longest(spans: Iterable[Span]) -> float:
     return max((span.seconds for span in spans), default=0.0)
 
 
-def _waiting(told: Iterable[Progress], now: datetime) -> dict[str, float]:
+def _waiting(reported: Iterable[Progress], now: datetime) -> dict[str, float]:
     longest: dict[str, float] = {}
-    for progress in told:
+    for progress in reported:
         if progress.waiting_for and progress.waiting_since:
             seconds = (now - progress.waiting_since).total_seconds()
             longest[progress.waiting_for] = max(seconds, longest.get(progress.waiting_for, 0.0))

@@ -1,7 +1,7 @@
-"""Serves metrics for Prometheus: those of Temporal's SDK, which times each step, and gauges of our own beside them.
+"""Serves metrics for Prometheus: the metrics of Temporal's SDK, which times each step, and the worker's own gauges.
 
-A label of ours has a fixed set of values, and each reading sets all of them. So there are never more series than listed
-here, and none keeps the value of a replacement that has ended.
+The label of each gauge has a fixed set of values, and each reading sets all of them. So the number of series is
+bounded, and no series keeps the value of a replacement that has ended.
 """
 
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ class Gauge:
 
 
 Reading = Mapping[Gauge, Mapping[str, float]]
-"""The numbers by the label's value; those that are missing are 0."""
+"""For each gauge, its number for each value of the label; a missing value counts as 0."""
 
 
 def serve_metrics(address: str) -> Runtime:
@@ -45,7 +45,7 @@ def serve_metrics(address: str) -> Runtime:
         return Runtime(telemetry=TelemetryConfig(metrics=prometheus, attach_service_name=False))
     except ValueError as error:
         raise ReplacementError(
-            f"REPLACE_ETCD_METRICS_ADDRESS={address} cannot be used: {error}; it is an IP address and a free port"
+            f"REPLACE_ETCD_METRICS_ADDRESS={address} cannot be used: {error}; set it to an IP address and a free port"
         ) from error
 
 
@@ -53,7 +53,7 @@ class Gauges:
     """The gauges of one worker."""
 
     def __init__(self, meter: MetricMeter, task_queue: str) -> None:
-        """The task queue tells the admin clusters apart."""
+        """Every gauge gets the task queue as a label, which distinguishes the admin clusters."""
         self._meter = meter.with_additional_attributes({"task_queue": task_queue})
         self._created: dict[Gauge, MetricGaugeFloat] = {}
 

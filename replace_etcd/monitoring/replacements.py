@@ -1,6 +1,6 @@
-"""Reads from Temporal how all replacements stand.
+"""Reads the state of all replacements from Temporal, for the metrics.
 
-No worker counts what it has done itself: it would forget that with a restart, and know nothing of the others.
+A worker does not count its own replacements: it would lose the counts at a restart, and miss those of other workers.
 """
 
 import asyncio
@@ -18,38 +18,40 @@ from replace_etcd.temporal import replacements
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 from replace_etcd.temporal.search_attributes import OUTCOME, PHASE
 
-MOST_ENDED = 1000
-MOST_ASKED = 100
-"""Of more that run at the same time, those that began first are asked for their times."""
-ASKED_AT_ONCE = 8
-FROM_OUTSIDE = (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
+MAX_ENDED = 1000
+MAX_QUERIED = 100
+"""At most this many running replacements are queried for their progress, the oldest first."""
+CONCURRENT_QUERIES = 8
+TERMINATED_OR_TIMED_OUT = (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
 
 
-class Replacements:
-    """The replacements of one task queue, and so of one admin cluster."""
+class ReplacementMetrics:
+    """Reads the metrics of the replacements on one task queue, which is one admin cluster."""
 
     def __init__(self, client: Client, task_queue: str) -> None:
         self._client = client
         self._task_queue = task_queue
-        self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
+        self._at_once = asyncio.Semaphore(CONCURRENT_QUERIES)
         self._steps: dict[str, Sequence[Step]] = {}
-        """By the id of a run that has ended: they do not change, and are read once."""
+        """The steps of ended runs, by run id; they no longer change, so they are read only once."""
 
     async def read(self) -> Reading:
-        """Return their metrics."""
+        """List the running and the ended replacements, and compute their metrics."""
         of_one = f"WorkflowType = '{replacements.WORKFLOW}' AND WorkflowId STARTS_WITH '{REPLACEMENT_PREFIX}'"
         running = await self._list(f"{of_one} AND ExecutionStatus = 'Running'")
-        ended = await self._list(f"{of_one} AND ExecutionStatus != 'Running'", most=MOST_ENDED)
+        ended = await self._list(f"{of_one} AND ExecutionStatus != 'Running'", most=MAX_ENDED)
         whole_nodes = await self._list(f"WorkflowType = '{WHOLE_NODE}' AND ExecutionStatus = 'Running'")
-        asked = sorted((*running, *whole_nodes), key=lambda run: run.start_time)[:MOST_ASKED]
+        asked = sorted((*running, *whole_nodes), key=lambda run: run.start_time)[:MAX_QUERIED]
         answers = await asyncio.gather(*map(self._progress, asked))
-        told = {run.run_id: answer for run, answer in zip(asked, answers, strict=True) if answer}
-        steps = {run_id: progress.steps for run_id, progress in told.items()} | await self._steps_of(ended)
+        reported = {run.run_id: answer for run, answer in zip(asked, answers, strict=True) if answer}
+        steps = {run_id: progress.steps for run_id, progress in reported.items()} | await self._steps_of(
+            ended
+        )
         runs = [_run(run, steps.get(run.run_id, ())) for run in (*running, *ended)]
-        return figures(runs, told.values(), datetime.now(UTC))
+        return figures(runs, reported.values(), datetime.now(UTC))
 
     async def _list(self, which: str, most: int | None = None) -> list[WorkflowExecution]:
-        """The newest first."""
+        """The runs on this task queue that match the query, the newest first."""
         query = f"TaskQueue = '{self._task_queue}' AND {which}"
         return [run async for run in self._client.list_workflows(query, limit=most)]
 
@@ -58,7 +60,7 @@ class Replacements:
             return await replacements.progress(replacements.handle(self._client, run.id, run.run_id))
 
     async def _steps_of(self, ended: Sequence[WorkflowExecution]) -> dict[str, Sequence[Step]]:
-        """The steps of those that ended within a day."""
+        """The steps of the runs that ended in the last 24 hours, by run id."""
         since = datetime.now(UTC) - DAY
         today = [run for run in ended if run.close_time and run.close_time > since]
         new = [run for run in today if run.run_id not in self._steps]
@@ -69,7 +71,7 @@ class Replacements:
         return self._steps
 
     async def _read(self, run: WorkflowExecution) -> Sequence[Step]:
-        """From its result, which a run that was cancelled or ended from outside has not."""
+        """The steps in a run's result; a run that was cancelled, terminated or timed out has no result."""
         async with self._at_once:
             ending = await replacements.ending(replacements.handle(self._client, run.id, run.run_id))
         return ending.result.steps if ending.result else ()
@@ -78,7 +80,7 @@ class Replacements:
 def _run(run: WorkflowExecution, steps: Sequence[Step]) -> Run:
     attributes = run.typed_search_attributes
     outcome = attributes.get(OUTCOME)  # missing where the input was invalid
-    if run.status in FROM_OUTSIDE:
+    if run.status in TERMINATED_OR_TIMED_OUT:
         outcome = Outcome.INTERRUPTED
     return Run(
         workflow_id=run.id,

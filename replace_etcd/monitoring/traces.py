@@ -1,7 +1,7 @@
 """Sends a trace of each replacement to an OpenTelemetry collector: one span for each attempt at a step.
 
-The id of the trace is that of the run. So the attempts of all workers are in one trace, also after a restart, and no
-workflow has to know of it. Where the collector is, and what is sampled, comes from OpenTelemetry's own variables.
+The trace id is the run id. So the attempts of all workers belong to one trace, even after a restart, and the workflow
+needs no tracing code. OpenTelemetry's own environment variables configure the collector's address and the sampling.
 """
 
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 
 @contextmanager
 def sending_traces() -> Iterator[list[Interceptor]]:
-    """Yield the interceptor for the worker; at the end, what was not sent yet is sent."""
+    """Yield the worker's tracing interceptor, and flush the remaining spans at the end."""
     provider = TracerProvider(
         id_generator=_RunIds(),
         resource=Resource.create({"service.name": "replace-etcd"}).merge(OTELResourceDetector().detect()),

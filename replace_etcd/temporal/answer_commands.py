@@ -1,4 +1,4 @@
-"""The commands that answer a waiting replacement, for the Web UI and the command line alike."""
+"""The commands with which an operator answers a waiting replacement, as the Web UI and the command line show them."""
 
 import json
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ REPLACEMENT_PREFIX = "replace-etcd."
 
 @dataclass(frozen=True)
 class AnswerCommand:
-    """One choice: what it does, the command for it, and the update that this sends."""
+    """One possible answer: what it does, its `replace-etcd` command, and the workflow update that the command sends."""
 
     meaning: str
     command: str
@@ -29,12 +29,12 @@ ANSWERS = {
         {"choice": "retry", "by": "YOU"},
     ),
     "resolve abandon": AnswerCommand(
-        "end it now in a safe state; the next start continues from there",
+        "end the run now in a safe state; the next start continues from there",
         "resolve abandon {} --reason WHY",
         "resolve",
         {"choice": "abandon", **_SIGNED},
     ),
-    "abort": AnswerCommand("stop and put everything back", "abort {} --reason WHY", "abort", _SIGNED),
+    "abort": AnswerCommand("stop and roll back all changes", "abort {} --reason WHY", "abort", _SIGNED),
     "confirm_node_down": AnswerCommand(
         "only if the machine is off: the pod is deleted by force and starts on another node",
         "confirm-node-down {} --reason WHY",
@@ -47,19 +47,20 @@ ANSWERS = {
 def user_cluster_of(workflow_id: str) -> str:
     """The shortest name for the command line: the user cluster, or the workflow id.
 
-    The id is for a plan, and for a named admin cluster: it means the same whatever the shell's settings are.
+    The workflow id is used for a plan and for a named admin cluster, because it identifies the same run whatever the
+    shell's settings are.
     """
     name = workflow_id.removeprefix(REPLACEMENT_PREFIX)
     return workflow_id if "." in name else name
 
 
 def command(choice: str, workflow_id: str) -> str:
-    """The command for `replace-etcd`."""
+    """The `replace-etcd` command that gives this answer."""
     return f"replace-etcd {ANSWERS[choice].command.format(user_cluster_of(workflow_id))}"
 
 
 def temporal_command(choice: str, workflow_id: str) -> str:
-    """The command for the Temporal CLI."""
+    """The `temporal` CLI command that gives this answer."""
     answer = ANSWERS[choice]
     return (
         f"temporal workflow update execute \\\n"

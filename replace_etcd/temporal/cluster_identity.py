@@ -1,7 +1,7 @@
-"""Which Temporal cluster a record belongs to, since two clusters can have the same workflow ids.
+"""Identifies the Temporal cluster that a record belongs to, since two clusters can have the same workflow ids.
 
-A token for one namespace may not ask for the id of the cluster. The id of its namespace serves as well: each cluster
-gives its namespaces ids of their own. Workers with both kinds of tokens may see the records of each other.
+A token that is limited to one namespace may not read the cluster's id. The namespace's id is used instead, since each
+cluster gives its namespaces their own ids. Workers with either kind of token may read each other's records.
 """
 
 from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest, GetClusterInfoRequest
@@ -14,7 +14,7 @@ REFUSED = (RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED, RPCSt
 
 
 async def identify(client: Client) -> str:
-    """The id of the cluster, or that of the namespace; RPCError if the server tells neither."""
+    """The id of the Temporal cluster, or else of the namespace; raises RPCError if the server returns neither."""
     service = client.workflow_service
     try:
         return (await service.get_cluster_info(GetClusterInfoRequest())).cluster_id

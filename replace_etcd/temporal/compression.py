@@ -1,7 +1,7 @@
 """Compresses the inputs and results of steps, which are most of a history.
 
-Those of workflows, queries and updates stay as they are, so that any program can read them. The format is that of the
-zlib codec of Temporal's Go SDK.
+The payloads of workflows, queries and updates are not compressed, so that any program can read them. The format is that
+of the zlib codec in Temporal's Go SDK.
 """
 
 import zlib
@@ -20,11 +20,11 @@ from temporalio.converter import (
 ENCODING = b"binary/zlib"
 SMALLEST_BYTES = 512
 LARGEST_RATIO = 50
-"""No payload expands to more than so many times its size, whoever has sent it."""
+"""Decompression refuses a payload that expands to more than this multiple of its size, whoever sent it."""
 
 
 class Compression(PayloadCodec, WithSerializationContext):
-    """Compresses the payloads of activities before another codec gets them; that one also decompresses."""
+    """Compresses the payloads of activities and passes them to an inner codec, which also does the decompression."""
 
     def __init__(self, codec: PayloadCodec, *, of_activity: bool = False) -> None:
         self._codec = codec
@@ -35,11 +35,11 @@ class Compression(PayloadCodec, WithSerializationContext):
         return type(self)(self._codec, of_activity=isinstance(context, ActivitySerializationContext))
 
     async def encode(self, payloads: Sequence[Payload]) -> list[Payload]:
-        """Compress them if they are an activity's."""
+        """Compress the payloads if they belong to an activity, then encode them with the inner codec."""
         return await self._codec.encode([*map(compress, payloads)] if self._of_activity else payloads)
 
     async def decode(self, payloads: Sequence[Payload]) -> list[Payload]:
-        """Leave them to the other codec."""
+        """Decode the payloads with the inner codec, which also decompresses them."""
         return await self._codec.decode(payloads)
 
 
@@ -53,7 +53,7 @@ def compress(payload: Payload) -> Payload:
 
 
 def decompress(payload: Payload) -> Payload:
-    """Decompress one payload, if it is compressed; `ValueError` if `compress` cannot have made it."""
+    """Decompress one payload if it is compressed; raises `ValueError` if `compress` cannot have produced it."""
     if payload.metadata.get("encoding") != ENCODING:
         return payload
     stream = zlib.decompressobj()

@@ -19,7 +19,7 @@ from replace_etcd.temporal import replacements
 from replace_etcd.temporal.runs import Chain, UntoldEnd
 
 TIMEOUT = timedelta(seconds=10)
-FROM_OUTSIDE = (
+TERMINATED_OR_TIMED_OUT = (
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TERMINATED,
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TIMED_OUT,
 )
@@ -35,7 +35,8 @@ ENDED = (
 class TemporalRuns:
     """Implements `ReplacementRuns` for one Temporal cluster.
 
-    A reset creates a run with a new id, which keeps the id of the first one; so the newest run shows the state of all.
+    A workflow reset creates a run with a new id that keeps the id of the first run, so the newest run shows the state
+    of the whole chain.
     """
 
     def __init__(self, client: Client, cluster_id: str) -> None:
@@ -60,7 +61,7 @@ class TemporalRuns:
                 raise
 
     async def is_newest(self, workflow_id: str, run_id: str) -> bool | None:
-        """Whether a run in our namespace is the newest of its workflow id."""
+        """Whether a run in our namespace is the newest of its workflow id; None if Temporal does not answer."""
         try:
             described = await self._client.get_workflow_handle(workflow_id).describe(rpc_timeout=TIMEOUT)
         except RPCError:
@@ -72,7 +73,7 @@ class TemporalRuns:
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
         try:
             status = await _status(handle)
-            if status in FROM_OUTSIDE:
+            if status in TERMINATED_OR_TIMED_OUT:
                 return UntoldEnd(Outcome.INTERRUPTED, "ended from outside; it left no record")
             if status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_FAILED:
                 await handle.result(rpc_timeout=TIMEOUT)
@@ -84,7 +85,7 @@ class TemporalRuns:
         return None
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
-        """Who asked for a run in our namespace."""
+        """Who requested a run in our namespace; empty if that is unknown."""
         run = self._client.get_workflow_handle(workflow_id, run_id=run_id)
         try:
             described = await run.describe(rpc_timeout=replacements.SHORT_TIMEOUT)
@@ -93,7 +94,10 @@ class TemporalRuns:
         return await replacements.requested_by(self._client, described)
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
-        """Read from the newest restoration of the user cluster; there is one at a time."""
+        """Whether the janitor is running for the user cluster or has handled this run; true if that is unknown.
+
+        Only the janitor's newest run is read, because it has one run at a time for each user cluster.
+        """
         handle = self._client.get_workflow_handle(f"{ID_PREFIX}{user_cluster}", result_type=RestoreResult)
         try:
             status = await _status(handle)
@@ -113,11 +117,15 @@ class TemporalRuns:
             return Chain.SUCCEEDED_BY
         older = await self._of_an_older_chain(
             record
-        )  # that it is known here proves that the cluster is the same
-        return Chain.SUCCEEDED_BY if is_followed and older is Chain.CLOSED and not _asks(newest) else older
+        )  # if this Temporal knows the run, it is the record's Temporal cluster
+        return (
+            Chain.SUCCEEDED_BY
+            if is_followed and older is Chain.CLOSED and not _is_calling_run(newest)
+            else older
+        )
 
     async def _of_an_older_chain(self, record: Record) -> Chain:
-        """Closed is only a run that Temporal still describes as closed."""
+        """The state of a record's run after a newer chain took its workflow id; `CLOSED` only if Temporal says so."""
         own = await self._describe(record, run_id=record.run_id)
         same = own.first_run_id == record.first_run_id
         return Chain.CLOSED if same and own.status in ENDED else Chain.UNKNOWN
@@ -132,8 +140,8 @@ class TemporalRuns:
         return answer.workflow_execution_info
 
 
-def _asks(run: WorkflowExecutionInfo) -> bool:
-    """Whether it is the run of the activity that asks: it is about to continue the record itself."""
+def _is_calling_run(run: WorkflowExecutionInfo) -> bool:
+    """Whether the calling activity belongs to this run, which is then about to resume from the record itself."""
     return activity.in_activity() and activity.info().workflow_run_id == run.execution.run_id
 
 

@@ -1,4 +1,4 @@
-"""Decrypts a whole history, for whoever reads its events and not the values of a client."""
+"""Decrypts a whole workflow history, for code that reads the raw events instead of going through a client."""
 
 import json
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ from replace_etcd.temporal.encryption import Encryption
 
 
 def decrypt(message: Message, encryption: Encryption) -> None:
-    """Decrypt every payload in place, and put the text of each error where it is without encryption."""
+    """Decrypt every payload in place, and move each error's text to where an unencrypted history has it."""
     if isinstance(message, Payload):
         message.CopyFrom(encryption.decrypt(message))
         return

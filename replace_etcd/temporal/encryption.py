@@ -1,7 +1,7 @@
-"""Encrypts what Temporal stores of a replacement, so that neither its operators nor its backups can read it.
+"""Encrypts the payloads that Temporal stores, so that they cannot be read by its operators or from its backups.
 
-Payloads have the format of Temporal's own samples: `binary/encrypted`, AES-256-GCM, and the id of the key beside it.
-What is not encrypted can always be read, so that histories from before stay open.
+Payloads have the format of Temporal's own samples: `binary/encrypted`, AES-256-GCM, and the key id in the metadata.
+Unencrypted payloads can always be read, so that histories from before encryption was enabled stay readable.
 """
 
 import os
@@ -29,21 +29,24 @@ _key_of_input: ContextVar[str] = ContextVar("key_of_input")
 
 
 class CannotDecrypt(Exception):
-    """A payload is damaged, or needs a key that this process does not have; the text says which."""
+    """A payload is damaged, or needs a key that this process does not have; the message says which."""
 
 
 class Encryption(PayloadCodec):
-    """The last key of the file encrypts, and each of them decrypts; without a file nothing is encrypted."""
+    """A codec that encrypts with the last key of the key file, and decrypts with any.
+
+    Without a key file, nothing is encrypted.
+    """
 
     def __init__(self, keys: KeyFile | None) -> None:
         self._keys = keys
 
     async def encode(self, payloads: Sequence[Payload]) -> list[Payload]:
-        """Encrypt them."""
+        """Encrypt the payloads."""
         return self._each(self.encrypt, payloads)
 
     async def decode(self, payloads: Sequence[Payload]) -> list[Payload]:
-        """Decrypt those that are encrypted."""
+        """Decrypt the payloads that are encrypted."""
         return self._each(self.decrypt, payloads)
 
     @staticmethod
@@ -53,8 +56,8 @@ class Encryption(PayloadCodec):
     def encrypt(self, payload: Payload) -> Payload:
         """Encrypt one payload with its metadata.
 
-        A step encrypts with the key of its input. If a heartbeat needed a newer key, the next attempt could come to a
-        worker that does not have it yet, and the SDK would fail the step for good.
+        A step encrypts with the key of its input. If a heartbeat used a newer key, the next attempt could run on a
+        worker that does not have that key yet, and the SDK would fail the step permanently.
         """
         keys = self._keys.read() if self._keys else {}
         key_id = next(reversed(keys), "")
@@ -70,7 +73,7 @@ class Encryption(PayloadCodec):
         """Decrypt one payload if it is encrypted, then decompress it if it is compressed."""
         is_encrypted = payload.metadata.get("encoding") == ENCODING
         key_id = payload.metadata[KEY_ID].decode(errors="replace") if is_encrypted else ""
-        if not activity.in_activity():  # what a step reads of other runs is not its input
+        if not activity.in_activity():  # payloads that a step reads from other runs are not its input
             _key_of_input.set(key_id)
         plain = self._opened(payload, key_id) if is_encrypted else payload
         try:
@@ -98,7 +101,7 @@ class Encryption(PayloadCodec):
 
 
 def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool = False) -> DataConverter:
-    """The converter of every client; texts of errors are encrypted like the rest."""
+    """The data converter of every client; with `encrypts`, error messages are encrypted like other payloads."""
     converter = replace(
         pydantic_data_converter, payload_codec=Compression(encryption) if compresses else encryption
     )

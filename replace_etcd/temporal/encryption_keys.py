@@ -19,11 +19,11 @@ NEW_KEY = 'echo "$(date +%F) $(openssl rand -base64 32)" >>FILE'
 
 
 class BadKeys(Exception):
-    """The file cannot be used; the text says why and what to do, and never has a key."""
+    """The key file cannot be used; the message says why and what to do, and never contains a key."""
 
 
 class KeyFile:
-    """The keys, which are read again when the file changes; if it has become invalid, the previous ones stay."""
+    """The keys of a file, which is read again when it changes; if it becomes invalid, the previous keys stay in use."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -61,7 +61,7 @@ def _read(path: Path) -> dict[str, bytes]:
 
 
 def _parse(line: str, where: str) -> tuple[str, bytes]:
-    key_id, text = [*line.split(None, 1), ""][:2]  # a tab will do, too
+    key_id, text = [*line.split(None, 1), ""][:2]  # a tab is accepted as the separator, too
     try:
         key = base64.b64decode(text.strip(), validate=True)
     except binascii.Error:

@@ -13,7 +13,7 @@ LONGEST_REASON = 120
 def page(
     workflow_id: str, replicas: Sequence[FailedReplica], *, reason: str = "", choices: Sequence[str] = ()
 ) -> str:
-    """First the question to people, then the replicas in the order in which they are replaced."""
+    """Render the page: the question to the operator, then the replicas in the order in which they are replaced."""
     lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", ""]
     if reason:
         lines += [reason, ""]
@@ -29,7 +29,7 @@ def page(
     lines += ["| user cluster | replica | node | state | |", "|---|---|---|---|---|"]
     lines += [_row(each) for each in replicas[:MOST_ROWS]]
     if more := len(replicas) - MOST_ROWS:
-        lines += ["", f"and {more} more; the query `replicas` has all"] if more > 0 else []
+        lines += ["", f"and {more} more; the query `replicas` lists all of them"] if more > 0 else []
     return "\n".join(lines)
 
 

@@ -1,4 +1,4 @@
-"""Which errors of Temporal pass by themselves, so that the same request is sent again."""
+"""The transient errors of Temporal, after which the same request is retried."""
 
 from temporalio.service import RPCStatusCode
 

@@ -1,4 +1,4 @@
-"""Replacements in Temporal: start one, answer it, read its progress, wait for its end.
+"""Client calls for replacements in Temporal: start one, answer it, read its progress, and wait for its end.
 
 The command line and the HTTP API share this module.
 """
@@ -56,7 +56,7 @@ Handle = WorkflowHandle[Any, ReplacementResult]
 # The server ends a worker's poll after at most a minute, so a worker that polled longer ago has gone.
 LONGEST_POLL = timedelta(seconds=75)
 QUERY_TIMEOUT = timedelta(seconds=5)
-SHORT_TIMEOUT = timedelta(seconds=2)  # for what is only good to know
+SHORT_TIMEOUT = timedelta(seconds=2)  # for optional information
 NOT_BEGUN = "no worker has begun it yet"
 NEXT_ATTEMPT = "waits for its next attempt"
 
@@ -73,7 +73,7 @@ class Ending:
 
 @dataclass(frozen=True)
 class Attempt:
-    """The running step: number of the attempt, error of the last one, and the last heartbeat with its time."""
+    """The running step's attempt: its number, the previous attempt's error, and the last heartbeat's text and time."""
 
     number: int
     failure: str = ""
@@ -82,7 +82,7 @@ class Attempt:
 
 
 class AlreadyRuns(Exception):
-    """A replacement of this user cluster is already running, with this `run_id`; perhaps of another etcd there."""
+    """A replacement with this `run_id` is already running in the user cluster, possibly for another etcd cluster."""
 
     def __init__(self, workflow_id: str, run_id: str | None, replica: str = "") -> None:
         replaces = f" and replaces {replica}" if replica else ""
@@ -92,11 +92,14 @@ class AlreadyRuns(Exception):
 
 
 class NotTaken(Exception):
-    """The replacement rejected an answer, or has ended; the text says why."""
+    """The replacement rejected an answer, or has already ended; the message says why."""
 
 
 def workflow_id(request: ReplacementRequest, admin_cluster: str = "") -> str:
-    """One id for each user cluster, so that Temporal refuses a second replacement; each plan has its own."""
+    """The workflow id for a request.
+
+    Replacements have one id per user cluster, so that Temporal refuses a second replacement; each plan has its own id.
+    """
     if not request.dry_run:
         return f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{request.user_cluster}"
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
@@ -104,17 +107,17 @@ def workflow_id(request: ReplacementRequest, admin_cluster: str = "") -> str:
 
 
 def workflow_id_of(name: str, admin_cluster: str = "") -> str:
-    """The workflow id for what a person types: a user cluster, or the id itself."""
+    """The workflow id for a name that an operator typed: a user cluster, or a workflow id."""
     return name if "." in name else f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{name}"
 
 
 def payload(request: ReplacementRequest) -> dict[str, Any]:
-    """The JSON that is sent: only the fields that were set, so that the worker's defaults apply."""
+    """The request as JSON for the workflow, with only the fields that were set, so that the worker's defaults apply."""
     return request.model_dump(mode="json", exclude_unset=True)
 
 
 def summary(request: ReplacementRequest) -> str:
-    """One line for the list of workflows."""
+    """The one-line summary of a request, for the Web UI's list of workflows."""
     verb = "plan to replace" if request.dry_run else "replace"
     incident = f" ({request.incident})" if request.incident else ""
     return f"{verb} {request.failed_replica or 'the failed etcd replica'} of {request.user_cluster}{incident}"
@@ -136,7 +139,7 @@ async def start(
     wanted_id: str | None = None,
     memo: Mapping[str, Any] | None = None,
 ) -> Handle:
-    """Start it; raises `AlreadyRuns` if one is running for this user cluster."""
+    """Start a replacement or a plan; raises `AlreadyRuns` if a replacement is running for this user cluster."""
     wanted = wanted_id or workflow_id(request)
     try:
         started = await client.start_workflow(
@@ -165,7 +168,7 @@ async def _replica_of(client: Client, workflow_id: str) -> str:
 
 
 def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
-    """One run; without a run id, the newest one."""
+    """The handle of one run; without a run id, of the newest run."""
     return client.get_workflow_handle(workflow_id, run_id=run_id, result_type=ReplacementResult)
 
 
@@ -190,12 +193,12 @@ async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueT
 
 
 def no_worker(task_queue: str) -> str:
-    """The message if `has_worker` is false."""
+    """The message for when `has_worker` is false."""
     return f"no worker polls the task queue {task_queue}; start one with: python worker.py"
 
 
 def no_worker_for_waits(task_queue: str) -> str:
-    """The message if `waits_have_worker` is false."""
+    """The message for when `waits_have_worker` is false."""
     return (
         f"no worker polls the task queue {waits_of(task_queue)}, so the replacement will stop at its first step that"
         " waits; start a worker of this version"
@@ -212,9 +215,9 @@ async def progress(run: Handle) -> Progress | None:
 
 
 async def requested_by(client: Client, run: WorkflowExecution) -> str:
-    """Who asked for a run: the name in its request, else that of the client that started it; empty if unknown.
+    """Who requested a run: the name in its request, else the identity of the client that started it; empty if unknown.
 
-    The replacements of a whole node are started by a workflow, and that one by the client.
+    The replacements of a whole node are child workflows, so the client's identity is read from the root workflow.
     """
     if named := run.typed_search_attributes.get(REQUESTED_BY):
         return named
@@ -230,7 +233,8 @@ async def requested_by(client: Client, run: WorkflowExecution) -> str:
 async def progress_and_attempt(run: Handle) -> tuple[Progress | None, Attempt | None]:
     """The progress of a run with the attempt of its current step.
 
-    The worker is asked first: where one has gone, that takes seconds, in which the next one begins an attempt.
+    The progress is queried first: if a worker has died, the query takes seconds, during which another worker may begin
+    a new attempt.
     """
     answered = await progress(run)
     return answered, await attempt(await run.describe(), answered)
@@ -265,7 +269,7 @@ async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payl
 
 
 async def _failure_text(described: WorkflowExecutionDescription, failure: Failure) -> str:
-    if failure.HasField("timeout_failure_info"):  # Temporal's words for it tell nobody what happened
+    if failure.HasField("timeout_failure_info"):  # Temporal's own message does not explain what happened
         lost_worker = failure.timeout_failure_info.timeout_type == TimeoutType.TIMEOUT_TYPE_HEARTBEAT
         return "the worker stopped reporting" if lost_worker else "the attempt ran out of time"
     if not failure.HasField("encoded_attributes"):
@@ -277,12 +281,12 @@ async def _failure_text(described: WorkflowExecutionDescription, failure: Failur
 async def answer(run: Handle, update: str, argument: Input, *, within: timedelta) -> None:
     """Send an update (`approve`, `decline`, `resolve`, `abort`, `confirm_node_down`).
 
-    Raises `NotTaken` if the replacement rejects it or has ended, and `TimeoutError` if no worker accepts it in time;
-    a worker may still do so later.
+    Raises `NotTaken` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker accepts the
+    update in time; a worker may still accept it later.
     """
     seconds = within.total_seconds()
     try:
-        # A time limit of the call would not end this: the server answers each call soon, and the SDK calls again.
+        # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
         async with asyncio.timeout(seconds):
             await run.execute_update(update, argument)
     except WorkflowUpdateFailedError as error:
@@ -298,7 +302,7 @@ async def answer(run: Handle, update: str, argument: Input, *, within: timedelta
 
 
 async def ending(run: Handle) -> Ending:
-    """Wait for the end of a run."""
+    """Wait until a run ends, and return how it ended."""
     try:
         result = await run.result()
     except WorkflowFailureError as error:
@@ -307,9 +311,11 @@ async def ending(run: Handle) -> Ending:
 
 
 def _failed(cause: BaseException | None) -> Ending:
-    """The outcome that docs/contract.md, Outcomes, gives to each error."""
+    """Map the error of a failed run to its outcome, as docs/contract.md, Outcomes, defines it."""
     if isinstance(cause, CancelledError):
-        return Ending(Outcome.CANCELLED, "cancelled before the member was removed; everything is put back")
+        return Ending(
+            Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back"
+        )
     if isinstance(cause, TerminatedError | TimeoutError):
         return Ending(Outcome.INTERRUPTED, f"ended from outside: {cause.message or 'no reason given'}")
     if not isinstance(cause, ApplicationError):

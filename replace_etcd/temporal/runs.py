@@ -1,7 +1,7 @@
-"""What activities ask Temporal about runs: a Protocol, so that they import no client.
+"""The Protocol through which activities query Temporal about runs, so that they import no client.
 
-The record of a replacement does not show whether its run is slow or was terminated. Putting things back while the run
-is alive would do harm, so every doubtful answer is `UNKNOWN`, on which nothing acts.
+A replacement's record does not show whether its run is slow or was terminated. Restoring objects while the run is alive
+would do harm, so every doubtful answer is `UNKNOWN`, on which nothing acts.
 """
 
 from dataclasses import dataclass
@@ -45,11 +45,11 @@ class ReplacementRuns(Protocol):
         """The end of a run that did not record it; None if it did, if it is running, or if that is unknown."""
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
-        """Who asked for a run: by its request, else as the client named itself; empty if that is unknown."""
+        """Who requested a run: the name in its request, else the client's identity; empty if that is unknown."""
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
-        """Whether `RestoreInterruptedReplacement` is running there or has handled this run, and so records its end.
+        """Whether the janitor is running for the user cluster or has handled this run, and so records the run's end.
 
-        The name of the user cluster follows that of its admin cluster and a dot, if that has one. True also if the
-        answer is unknown, because the caller asks again later.
+        If the admin cluster is named, `user_cluster` has the form `ADMIN_CLUSTER.USER_CLUSTER`. The result is also true
+        if the answer is unknown, because the caller asks again later.
         """

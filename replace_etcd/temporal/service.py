@@ -45,19 +45,19 @@ __all__ = [
 ]
 
 SCHEDULE = "restore-interrupted-replacements"
-# The SDK gives nothing but a text.
+# The SDK reports these statuses only in the text of its error.
 REFUSED_IDENTITY = ("code: Unauthenticated", "code: PermissionDenied")
 SHORTEST_CATCH_UP = timedelta(seconds=10)  # the least that the server accepts
 
 
 class NotReady(Exception):
-    """Temporal cannot be used; the text says why and what to do."""
+    """Temporal cannot be used; the message says why and what to do."""
 
 
 async def connect(runtime: Runtime | None = None, *, compresses: bool = False) -> Client:
-    """Connect as the `temporal` CLI does: by `TEMPORAL_*` and its config file.
+    """Connect to Temporal as the `temporal` CLI does, using the `TEMPORAL_*` variables and its config file.
 
-    With the file of `REPLACE_ETCD_ENCRYPTION_KEYS_FILE`, the client and its workers encrypt what they send.
+    If `REPLACE_ETCD_ENCRYPTION_KEYS_FILE` is set, the client and its workers encrypt the payloads that they send.
     """
     config: dict[str, Any] = dict(ClientConfig.load_client_connect_config())
     address = config.setdefault("target_host", "localhost:7233")
@@ -101,7 +101,7 @@ async def cluster_id(client: Client) -> str:
 
 
 async def register_search_attributes(client: Client) -> None:
-    """Register the missing ones; without them, a workflow would never get past its first task."""
+    """Register the search attributes that are missing; without them, a workflow would never get past its first task."""
     operator = client.operator_service
     try:
         known = await operator.list_search_attributes(ListSearchAttributesRequest(namespace=client.namespace))
@@ -125,7 +125,10 @@ async def register_search_attributes(client: Client) -> None:
 
 
 async def _can_be_searched(client: Client) -> bool:
-    """Whether all are registered, for a token that may not list them: the server accepts no query with another."""
+    """Whether all search attributes are registered, for a token that may not list them.
+
+    The server rejects a query that uses an unregistered search attribute.
+    """
     query = " AND ".join(f"{key.name} = 'x'" for key in search_attributes.ALL)
     try:
         await client.count_workflows(query)
@@ -135,18 +138,17 @@ async def _can_be_searched(client: Client) -> bool:
 
 
 def schedule_id(admin_cluster: str) -> str:
-    """Each admin cluster has a Schedule of its own."""
+    """The id of the janitor's Schedule; each admin cluster has its own."""
     return f"{SCHEDULE}.{admin_cluster}" if admin_cluster else SCHEDULE
 
 
 async def ensure_schedule(
     client: Client, task_queue: str, every: float, admin_cluster: str = ""
 ) -> str | None:
-    """Create or update the Schedule that looks for interrupted replacements; return what is wrong, or None.
+    """Create or update the Schedule that starts the janitor; return a message if that fails, otherwise None.
 
-    Raises RPCError for an error that passes by itself.
-    Workers may do this at the same time, because all write the same. If somebody has paused the Schedule, it stays
-    paused. With `every` 0 it is deleted.
+    Raises RPCError for a transient error. Several workers may call this at the same time, because they all write the
+    same Schedule. A paused Schedule stays paused. If `every` is 0, the Schedule is deleted.
     """
     name = schedule_id(admin_cluster)
     handle = client.get_schedule_handle(name)
@@ -168,7 +170,7 @@ async def ensure_schedule(
 
 
 async def _update(handle: ScheduleHandle, task_queue: str, every: float) -> str | None:
-    """Leave the Schedule of another admin cluster, which needs it for its own records."""
+    """Update the Schedule, unless it belongs to another admin cluster, which needs it for its own records."""
     other = await _queue_of(handle)
     if other != task_queue:
         return (
@@ -191,10 +193,10 @@ async def _queue_of(handle: ScheduleHandle) -> str | None:
 
 
 def _schedule(name: str, task_queue: str, every: float) -> Schedule:
-    """Missed runs are not caught up, because each run looks at every record."""
+    """The janitor's Schedule. Missed runs are not caught up, because each run checks every record."""
     return Schedule(
         action=ScheduleActionStartWorkflow(
-            WORKFLOW_TYPE, id=name, task_queue=task_queue, static_summary="look at every record"
+            WORKFLOW_TYPE, id=name, task_queue=task_queue, static_summary="check every replacement record"
         ),
         spec=ScheduleSpec(intervals=[ScheduleIntervalSpec(every=timedelta(seconds=every))]),
         policy=SchedulePolicy(overlap=ScheduleOverlapPolicy.SKIP, catchup_window=SHORTEST_CATCH_UP),

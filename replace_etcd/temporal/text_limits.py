@@ -1,7 +1,7 @@
-"""Shortens the texts for the Web UI to what the server accepts, wherever they come from.
+"""Shortens the summaries and details that the Web UI shows to the sizes that the Temporal server accepts.
 
-Incidents, reasons and names of people become part of summaries. For a summary that is too long, a server may refuse the
-start of a workflow, or the task in which a workflow starts a step; then the workflow would never get past it.
+Incidents, reasons and names of people become part of summaries. If a summary is too long, the server may refuse to
+start the workflow, or refuse the workflow task that starts a step; the workflow would then never get past that step.
 """
 
 import json
@@ -11,18 +11,18 @@ from typing import Any, TypeVar
 
 from temporalio import client, worker, workflow
 
-# The server counts the bytes of a payload: the text as JSON, and 30 bytes that say so.
+# The server counts the bytes of a payload: the text as JSON, and 30 bytes of metadata.
 # Its defaults are 400 and 20,000 (limit.userMetadataSummarySize, limit.userMetadataDetailsSize).
 SUMMARY = 370
 DETAILS = 19_970
 KEYWORD = 160
-"""Characters: Temporal ends a run that sets a search attribute of more than 2 KiB of JSON, up to 12 bytes each."""
+"""In characters of up to 12 bytes each: Temporal ends a run that sets a search attribute of over 2 KiB of JSON."""
 
 Start = TypeVar("Start", client.StartWorkflowInput, worker.StartChildWorkflowInput)
 
 
 def shorten(text: str, limit: int) -> str:
-    """The beginning of the text, so that its JSON has at most so many bytes."""
+    """Truncate the text so that its JSON has at most `limit` bytes."""
     if _size(text) <= limit:
         return text
     too_long = bisect_right(range(len(text)), limit, key=lambda length: _size(f"{text[:length]}…"))
@@ -30,12 +30,12 @@ def shorten(text: str, limit: int) -> str:
 
 
 def keyword(text: str | None) -> str:
-    """The beginning of the text, as a search attribute may have it."""
+    """Truncate the text to the length that a search attribute may have."""
     return (text or "")[:KEYWORD]
 
 
 def show_page(page: str) -> None:
-    """Make it the page of the running workflow in the Web UI, or as much of its beginning as fits."""
+    """Set the page of the running workflow in the Web UI, truncated to the size that the server accepts."""
     workflow.set_current_details(shorten(page, DETAILS))
 
 
@@ -44,21 +44,21 @@ def _size(text: str) -> int:
 
 
 class TextLimits(client.Interceptor, worker.Interceptor):
-    """For a client; a worker takes it over from its client."""
+    """An interceptor that shortens summaries and details. Install it on a client; the client's workers inherit it."""
 
     def __init__(self, reserved: int = 0) -> None:
-        """`reserved`: by how many bytes encryption makes a text longer."""
+        """`reserved` is the number of bytes that encryption adds to a text."""
         self._reserved = reserved
 
     def intercept_client(self, next: client.OutboundInterceptor) -> client.OutboundInterceptor:
-        """For the workflows that a client starts."""
+        """Shorten the texts of the workflows that a client starts."""
         return _OfClient(next, self._reserved)
 
     def workflow_interceptor_class(
         self,
         input: worker.WorkflowInterceptorClassInput,  # noqa: ARG002 - the SDK's signature
     ) -> type[worker.WorkflowInboundInterceptor]:
-        """For the activities and workflows that a workflow starts."""
+        """Shorten the texts of the activities and child workflows that a workflow starts."""
         return type("_OfWorkflows", (_OfWorkflows,), {"reserved": self._reserved})
 
 

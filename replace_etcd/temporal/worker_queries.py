@@ -1,4 +1,4 @@
-"""Runs a read-only workflow that lets the worker answer a question of the command line or the API."""
+"""Runs a read-only workflow on the worker, for a query of the command line or the API."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ M = TypeVar("M", bound=Message)
 
 
 class NoAnswer(Exception):
-    """The worker did not answer in time, or its checks failed; the text says what to do."""
+    """The worker did not answer in time, or its checks failed; the message says what to do."""
 
 
 async def ask_worker(
@@ -34,9 +34,10 @@ async def ask_worker(
     summary: str,
     shared: bool = False,
 ) -> M:
-    """Return its result; `NoAnswer` if it fails, or does not end in time.
+    """Run the workflow and return its result; raises `NoAnswer` if it fails or times out.
 
-    If it is `shared`, who asks the same while it runs gets the same answer: many readers cost no more than one.
+    With `shared`, callers that send the same request while the workflow runs share its result, so many readers cost no
+    more than one.
     """
     asked = request.model_dump(mode="json", exclude_none=True)
     moment = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
@@ -50,13 +51,13 @@ async def ask_worker(
             task_queue=task_queue,
             result_type=result,
             static_summary=summary,
-            execution_timeout=TIMEOUT,  # safe here: there is nothing to put back
+            execution_timeout=TIMEOUT,  # safe here: the workflow changes nothing that would need a rollback
         )
     except WorkflowFailureError as failure:
         if isinstance(failure.cause, TimeoutError):
             raise NoAnswer(
                 f"the worker did not finish its checks within {TIMEOUT.total_seconds():.0f} s;"
-                " see whether it still runs, whether it has this version, and its log"
+                " check that the worker is running and has this version, and read its log"
             ) from None
         why = getattr(failure.cause, "cause", None) or failure.cause
         raise NoAnswer(f"the worker's checks failed: {why}") from None
