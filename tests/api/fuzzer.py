@@ -1,4 +1,4 @@
-"""Sends to the API whatever hypothesis makes of the API's own description."""
+"""Sends the API requests that Hypothesis generates from the API's OpenAPI description."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ MODES = [GenerationMode.POSITIVE, GenerationMode.NEGATIVE]
 
 
 class Fuzzer:
-    """Sends what hypothesis makes of the description, to each operation for its share of the time.
+    """Sends generated requests to each operation, for an equal share of the time.
 
-    One right and one wrong request go out at least, however slow the machine is.
+    At least one valid and one invalid request are sent, however slow the machine is.
     """
 
     def __init__(self, api: Api, known: str) -> None:
@@ -45,12 +45,12 @@ class Fuzzer:
         self.tried: set[tuple[str, GenerationMode]] = set()
 
     def run(self) -> None:
-        """What an operation takes, and what it does not."""
+        """Send valid and invalid requests to one operation."""
         share = SECONDS / len(self.operations) / len(MODES)
         with asgi.get_client(cast(Any, self._app)) as session:
             for operation in self.operations:
                 for mode in MODES:
-                    # An operation that takes nothing takes nothing wrong; and the end of its share is no failure.
+                    # An operation without input has no invalid input; and running out of time is not a failure.
                     with suppress(hypothesis.errors.Unsatisfiable, unittest.SkipTest):
                         self._try(operation, mode, session, time.monotonic() + share)
 

@@ -1,4 +1,4 @@
-"""One API over two admin clusters, each with a user cluster of the same name; no worker takes the runs."""
+"""One API for two admin clusters, each with a user cluster of the same name; no worker picks up the runs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def both(apis: Apis) -> Api:
     return apis.one(admin_clusters=QUEUES)
 
 
-async def test_the_same_request_to_both_starts_two_runs(both: Api, user_cluster: str) -> None:
+async def test_same_request_to_two_admin_clusters_starts_two_runs(both: Api, user_cluster: str) -> None:
     ids = {}
     for key in ({}, {"Idempotency-Key": "once"}):
         for name in QUEUES:
@@ -49,9 +49,7 @@ async def test_the_same_request_to_both_starts_two_runs(both: Api, user_cluster:
     assert "<option selected>berlin</option>" in page
 
 
-async def test_a_user_cluster_is_that_of_the_admin_cluster_which_is_named(
-    apis: Apis, user_cluster: str
-) -> None:
+async def test_user_cluster_is_resolved_in_the_named_admin_cluster(apis: Apis, user_cluster: str) -> None:
     api = apis.one(admin_clusters=QUEUES, default="berlin", answer_seconds=0.1)
     begun = {
         name: (await api.post(STARTS, {"user_cluster": user_cluster, **where})).json()["id"]
@@ -71,7 +69,7 @@ async def test_a_user_cluster_is_that_of_the_admin_cluster_which_is_named(
     assert (rejected.kind, rejected.admin_cluster) == ("rejected", "paris")
 
 
-async def test_one_that_is_not_known_is_refused_with_those_that_are(
+async def test_unknown_admin_cluster_is_refused_with_the_known_names(
     both: Api, api: Api, user_cluster: str
 ) -> None:
     body = {"user_cluster": user_cluster}
@@ -93,12 +91,14 @@ async def test_one_that_is_not_known_is_refused_with_those_that_are(
 
 
 def alert(user_cluster: str, **labels: str) -> dict[str, Any]:
-    """One without a fingerprint: then the labels are its identity."""
+    """An alert without a fingerprint, so that its labels are its identity."""
     labels = {"alertname": "etcdMembersDown", "namespace": user_cluster, "job": "kube-etcd", **labels}
     return {"status": "firing", "labels": labels, "startsAt": "2026-12-01T08:00:00Z", "fingerprint": "1"}
 
 
-async def test_an_alert_starts_a_plan_where_its_label_says(both: Api, apis: Apis, user_cluster: str) -> None:
+async def test_alert_starts_a_plan_in_the_admin_cluster_of_its_label(
+    both: Api, apis: Apis, user_cluster: str
+) -> None:
     names = ("berlin", "paris", "rome", "")
     group = {"version": "4", "alerts": [alert(user_cluster, admin_cluster=name) for name in names]}
     acted, again = [(await both.post(ALERTS, group, "monitoring")).json()["alerts"] for _ in range(2)]
@@ -127,10 +127,10 @@ async def test_an_alert_starts_a_plan_where_its_label_says(both: Api, apis: Apis
         ("kube-etcd-1 of {} is down in paris", "berlin"),
     ],
 )
-async def test_an_incident_of_pagerduty_names_it_in_its_title(
+async def test_pagerduty_incident_names_the_admin_cluster_in_its_title(
     apis: Apis, tmp_path: Path, user_cluster: str, title: str, name: str
 ) -> None:
-    """As Alertmanager writes it; in another title only a group of the setting does."""
+    """This works for Alertmanager's titles; another title needs a group in the setting `pagerduty_title`."""
     (tmp_path / "secrets").write_text("secret")
     api = apis.one(admin_clusters=QUEUES, default="berlin", pagerduty_secrets_file=tmp_path / "secrets")
     incident = {"id": user_cluster, "title": title.format(user_cluster)}
@@ -146,8 +146,8 @@ async def test_an_incident_of_pagerduty_names_it_in_its_title(
 
 
 @pytest.mark.needs("minutes")
-async def test_the_server_serves_those_of_its_settings(apis: Apis, server: TemporalServer) -> None:
-    """The one of the worker's settings is the default."""
+async def test_server_serves_the_admin_clusters_of_its_settings(apis: Apis, server: TemporalServer) -> None:
+    """The admin cluster in the worker's settings is the default."""
     environment = {
         "TEMPORAL_ADDRESS": server.address,
         "REPLACE_ETCD_AUDIT": apis.audit,

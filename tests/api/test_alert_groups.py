@@ -38,7 +38,7 @@ def group(*alerts: dict[str, Any], truncated: int = 0) -> dict[str, Any]:
 
 
 def incident(user_cluster: str, status: str = "firing") -> list[dict[str, Any]]:
-    """What one failed member makes, and an alert that has nothing to do with it."""
+    """The alerts that one failed member triggers, and one unrelated alert."""
     return [
         alert("etcdMemberCommunicationSlow", user_cluster, status, pod="kube-etcd-0", To="8e9e05c52164694d"),
         alert("etcdMembersDown", user_cluster, status, job="kube-etcd"),
@@ -77,7 +77,7 @@ async def test_one_incident_makes_one_plan(
     assert len([event for event in await api.audit(plan["id"]) if event.kind == "alert"]) == 3
 
 
-async def test_its_alerts_may_come_in_several_groups_and_to_several_processes(
+async def test_alerts_of_one_incident_may_arrive_in_several_groups_and_processes(
     apis: Apis, user_cluster: str
 ) -> None:
     processes = [apis.one(), apis.one()]
@@ -87,7 +87,7 @@ async def test_its_alerts_may_come_in_several_groups_and_to_several_processes(
     assert len({each["replacement"] for (each,) in acted} - {None}) == 1
 
 
-async def test_an_alert_that_was_cut_off_belongs_to_the_same_plan(api: Api, user_cluster: str) -> None:
+async def test_truncated_alert_belongs_to_the_same_plan(api: Api, user_cluster: str) -> None:
     *others, last = incident(user_cluster)
     first = await send(api, *others, truncated=1)
     (then,) = await send(api, last)
@@ -95,7 +95,7 @@ async def test_an_alert_that_was_cut_off_belongs_to_the_same_plan(api: Api, user
 
 
 async def test_a_new_failure_makes_a_new_plan(api: Api, user_cluster: str) -> None:
-    """Another pod has failed; or the last incident is over."""
+    """A failure is new if another pod has failed, or if the previous incident is over."""
     first = alert("KubePodNotReady", user_cluster, pod="kube-etcd-1")
     second = alert("KubePodNotReady", user_cluster, pod="kube-etcd-2")
     acted = await send(api, first) + await send(api, second)
@@ -106,17 +106,17 @@ async def test_a_new_failure_makes_a_new_plan(api: Api, user_cluster: str) -> No
     assert len({each["replacement"] for each in acted}) == 3
 
 
-async def test_another_etcd_of_the_namespace_has_an_incident_of_its_own(api: Api, user_cluster: str) -> None:
+async def test_another_etcd_in_the_namespace_gets_its_own_incident(api: Api, user_cluster: str) -> None:
     acted = await send(api, alert("KubePodNotReady", user_cluster, pod="db-etcd-1"))
     for name in ("db-etcd", "other-etcd"):
         acted += await send(api, alert("KubeStatefulSetReplicasMismatch", user_cluster, statefulset=name))
     assert results(acted) == ["started", "repeated", "started"]
 
 
-async def test_a_group_of_any_size_is_taken(
+async def test_group_of_any_size_is_accepted(
     api: Api, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What cannot be handled in time is sent again, and goes on from there."""
+    """Alerts that are not handled in time are sent again, and the next request continues with them."""
     lost = [alert("KubePodNotReady", f"{user_cluster}-{n}", pod="kube-etcd-1") for n in range(10)]
     others = [alert("KubePodNotReady", user_cluster, pod=f"web-{n}") for n in range(2000)]
     with monkeypatch.context() as hurried:
@@ -132,7 +132,7 @@ async def test_a_group_of_any_size_is_taken(
 async def test_a_group_that_takes_several_requests_is_handled_once(
     apis: Apis, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each request goes on where the last one stopped, for alerts that fire and for those that are over."""
+    """Each request continues where the previous one stopped, for firing and for resolved alerts."""
     api, handled = apis.one(request_seconds=4), Counter[str]()
     handle = alertmanager._handle
 
@@ -156,7 +156,7 @@ async def test_a_group_that_takes_several_requests_is_handled_once(
 async def test_more_user_clusters_than_can_be_handled_are_refused_at_once(
     api: Api, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Sent again, such a notification would have no end: this is no 5xx."""
+    """No retry could finish such a notification, so the status is not a 5xx."""
     monkeypatch.setattr(alertmanager, "MOST_USER_CLUSTERS", 2)
     alerts = [alert("etcdMembersDown", f"{user_cluster}-{n}") for n in range(3)]
     answer = await api.post(ALERTS, group(*alerts), "monitoring")
@@ -165,7 +165,7 @@ async def test_more_user_clusters_than_can_be_handled_are_refused_at_once(
     assert "group_by: [namespace]" in answer.json()["detail"]
 
 
-async def test_an_overload_is_answered_so_that_the_alerts_are_sent_again(apis: Apis) -> None:
+async def test_overload_gets_a_status_that_makes_alertmanager_retry(apis: Apis) -> None:
     api = apis.one(token_rate_per_minute=4, body_seconds=0.05)
 
     async def never() -> AsyncIterator[bytes]:

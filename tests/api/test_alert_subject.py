@@ -1,4 +1,4 @@
-"""Which user cluster an alert is about, by the labels of monitoring and by the titles that Alertmanager writes."""
+"""Finding the user cluster of an alert from its labels, and from the titles that Alertmanager writes."""
 
 import pytest
 
@@ -26,13 +26,13 @@ SCRAPED = "kube-state-metrics observability/main"
             },
             "kube-etcd-2",
         ),
-        ({"alertname": "etcdNoLeader", "pod": "kube-etcd-0"}, None),  # the member that tells it is there
+        ({"alertname": "etcdNoLeader", "pod": "kube-etcd-0"}, None),  # the reporting member is alive
         ({"alertname": "etcdInsufficientMembers", "job": "metrics-of-members"}, None),
         ({"alertname": "TargetDown", "job": "kube-etcd"}, None),
         ({"alertname": "KubePersistentVolumeFillingUp", "persistentvolumeclaim": "data-kube-etcd-1"}, None),
     ],
 )
-def test_the_namespace_says_which_user_cluster_it_is(labels: dict[str, str], replica: str | None) -> None:
+def test_namespace_identifies_the_user_cluster(labels: dict[str, str], replica: str | None) -> None:
     assert subject_of_labels(labels | {"namespace": "berlin"}, NAMES) == Subject("berlin", replica)
 
 
@@ -43,7 +43,7 @@ def test_the_namespace_says_which_user_cluster_it_is(labels: dict[str, str], rep
         {"alertname": "KubeStatefulSetReplicasMismatch", "statefulset": "kamaji-etcd"},
     ],
 )
-def test_another_stateful_set_is_named(labels: dict[str, str]) -> None:
+def test_non_default_stateful_set_is_named(labels: dict[str, str]) -> None:
     subject = subject_of_labels(labels | {"namespace": "berlin"}, NAMES)
     assert subject == Subject("berlin", stateful_set="kamaji-etcd")
 
@@ -61,12 +61,12 @@ def test_another_stateful_set_is_named(labels: dict[str, str]) -> None:
         ({"user_cluster": "berlin", "pod": "kube-scheduler-0"}, "kube-scheduler-0"),
     ],
 )
-def test_what_is_not_about_its_etcd_is_left_alone(labels: dict[str, str], why: str) -> None:
+def test_alert_that_is_not_about_etcd_is_ignored(labels: dict[str, str], why: str) -> None:
     with pytest.raises(NotAboutEtcd, match=why):
         subject_of_labels(labels, NAMES)
 
 
-def test_a_label_of_its_own_needs_no_other_sign() -> None:
+def test_user_cluster_label_is_sufficient() -> None:
     labels = {"user_cluster": "berlin", "namespace": "observability", "alertname": "MemberLost"}
     assert subject_of_labels(labels, NAMES) == Subject("berlin")
 
@@ -92,7 +92,7 @@ def test_a_label_of_its_own_needs_no_other_sign() -> None:
         ("[RESOLVED] TargetDown berlin (kube-etcd observability/main warning)", None),
     ],
 )
-def test_a_title_that_alertmanager_has_written(title: str, replica: str | None) -> None:
+def test_alertmanager_title_is_parsed(title: str, replica: str | None) -> None:
     assert subject_of_title(title, "kube-etcd") == Subject("berlin", replica)
 
 
@@ -106,6 +106,6 @@ def test_a_title_that_alertmanager_has_written(title: str, replica: str | None) 
         ("the disk of a printer is full", "names no user cluster"),
     ],
 )
-def test_a_title_that_starts_nothing_says_what_it_lacks(title: str, why: str) -> None:
+def test_unusable_title_is_reported_with_what_it_lacks(title: str, why: str) -> None:
     with pytest.raises(NotAboutEtcd, match=why):
         subject_of_title(title, "kube-etcd")

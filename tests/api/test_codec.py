@@ -1,4 +1,4 @@
-"""The codec server: decrypts for the Web UI and the `temporal` CLI, and only for those who may."""
+"""The codec server decrypts for the Web UI and the `temporal` CLI, and only for tokens with the role `decrypt`."""
 
 import asyncio
 import base64
@@ -31,7 +31,7 @@ def api(apis):
     return apis.one(web_ui_origins=f"{UI}, https://other.test")
 
 
-async def test_it_encrypts_and_decrypts_for_the_role(api):
+async def test_codec_encrypts_and_decrypts_for_the_decrypt_role(api):
     encrypted = (await api.post("/v1/codec/encode", {"payloads": [PLAIN]}, "operator")).json()
     assert base64.b64decode(encrypted["payloads"][0]["metadata"]["encoding"]) == b"binary/encrypted"
     assert (await api.post("/v1/codec/decode", encrypted, "operator")).json() == {"payloads": [PLAIN]}
@@ -39,7 +39,7 @@ async def test_it_encrypts_and_decrypts_for_the_role(api):
     assert (await api.post("/v1/codec/decode", encrypted, None)).status_code == 401
 
 
-async def test_a_browser_may_show_the_answer_to_the_web_ui_only(api):
+async def test_cors_allows_only_the_web_ui(api):
     """The browser sends the password that it knows from a page of the API."""
     password = httpx.BasicAuth("whoever", api.secrets["operator"])
     asked = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "x-namespace"}
@@ -58,7 +58,7 @@ async def test_a_browser_may_show_the_answer_to_the_web_ui_only(api):
     assert allowed not in other.headers
 
 
-async def test_without_the_key_its_id_is_named(api, client):
+async def test_error_names_the_id_of_a_missing_key(api, client):
     encrypted = (await api.post("/v1/codec/encode", {"payloads": [PLAIN]}, "operator")).json()
     client.data_converter.payload_codec._keys = None
     answer = await api.post("/v1/codec/decode", encrypted, "operator")
@@ -67,8 +67,10 @@ async def test_without_the_key_its_id_is_named(api, client):
 
 
 @pytest.mark.needs("minutes")
-async def test_the_temporal_cli_reads_through_it_what_is_stored(server, client, user_cluster, tmp_path):
-    """As a process with the same file of keys, and the CLI as docs/settings.md calls it."""
+async def test_temporal_cli_reads_encrypted_payloads_through_the_codec(
+    server, client, user_cluster, tmp_path
+):
+    """The API runs as a process with the same key file, and the CLI is called as docs/settings.md shows."""
     run = await client.start_workflow(
         "ReplaceEtcdReplica",
         {"user_cluster": user_cluster},

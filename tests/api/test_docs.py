@@ -1,4 +1,4 @@
-"""docs/api.md against the code: every route, setting, role and kind of problem stands there."""
+"""docs/api.md mentions every route, setting, role and kind of problem that the code has."""
 
 from __future__ import annotations
 

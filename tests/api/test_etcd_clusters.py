@@ -28,13 +28,13 @@ terminal = cli.terminal
 
 @pytest.fixture
 def kubeconfig(tmp_path: Path) -> Any:
-    """Of a simulated admin cluster."""
+    """The kubeconfig of a simulated admin cluster."""
     with run_control_plane("simulated", tmp_path, AdminPki(tmp_path)) as started:
         yield started.kubeconfig
 
 
 async def fill(kubeconfig: Path) -> None:
-    """Three etcd: one healthy, one that has lost a member with its node, one that has lost its quorum."""
+    """Create three etcd clusters: one healthy, one that lost a member with its node, and one that lost its quorum."""
     async with KubeClient.from_kubeconfig(kubeconfig) as admin:
         for node in ("n0", "n1", "n2", "dead"):
             await create_node(admin, node, ready=node != "dead")
@@ -43,7 +43,7 @@ async def fill(kubeconfig: Path) -> None:
         await create_etcd(admin, "lost", ["n0", "n1", "n2"], failed=[1, 2])
 
 
-async def test_they_list_each_etcd_with_what_has_failed(
+async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     client: Client, terminal: cli.Terminal, apis: Apis, script: Script, kubeconfig: Path
 ) -> None:
     await fill(kubeconfig)
@@ -82,7 +82,7 @@ async def test_they_list_each_etcd_with_what_has_failed(
     assert "healthy</td><td>kube-etcd" not in page.text
 
 
-async def test_without_a_worker_the_api_says_so(apis: Apis) -> None:
+async def test_api_reports_that_no_worker_is_running(apis: Apis) -> None:
     answer = await apis.one(queue="nobody-polls-this").get("/v1/etcd-clusters")
     assert answer.status_code == 503
     assert "no worker polls the task queue nobody-polls-this" in answer.json()["detail"]

@@ -1,6 +1,6 @@
-"""The API against its own description: whatever is sent, no defect, and every answer as it is written down.
+"""Fuzzes the API from its OpenAPI description: no request causes a 500, and every response matches the description.
 
-Schemathesis makes the requests: some seconds of it in CI, a minute and a half in `make test-full`.
+Schemathesis generates the requests: for some seconds in CI, and for a minute and a half in `make test-full`.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from tests.support.script import Script
 
 
 @pytest.mark.needs("minutes")
-async def test_whatever_is_sent_there_is_no_defect(
+async def test_no_generated_request_causes_a_server_error(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:
-    """Half of the requests that name a replacement name one that is there, and waits for approval."""
+    """Half of the requests that name a replacement name one that exists and waits for approval."""
     from tests.api.fuzzer import Fuzzer  # noqa: PLC0415 - no other test needs what it imports
 
     async with working(client, script):
@@ -29,4 +29,4 @@ async def test_whatever_is_sent_there_is_no_defect(
     assert {200, 404} <= set(fuzzer.seen), fuzzer.seen
     assert {400, 401, 422} & set(fuzzer.seen), (
         fuzzer.seen
-    )  # a slow machine sends one wrong request of each kind
+    )  # a slow machine sends only one invalid request of each kind

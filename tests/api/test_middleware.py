@@ -1,4 +1,4 @@
-"""What every request passes: who asks, how often, how much; and one form for whatever goes wrong."""
+"""The middleware: authentication, rate limits, limits of the body, and one format for all errors."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from replace_etcd.api import lookup, tokens
-from replace_etcd.api.rate_limits import MOST_KEYS, RateLimits
+from replace_etcd.api.rate_limits import MAX_KEYS, RateLimits
 from tests.support.addresses import refused_address
 from tests.support.api import Api, Apis
 
@@ -17,7 +17,7 @@ ONE = "/v1/replacements/user-cluster-1"
 
 
 def is_problem(answer: httpx.Response, status: int, kind: str) -> bool:
-    """Whether it is of RFC 9457's form."""
+    """Whether the response is an RFC 9457 problem with this status and kind."""
     body = answer.json()
     assert answer.headers["content-type"] == "application/problem+json"
     assert set(body) >= {"type", "title", "status", "detail"}
@@ -38,7 +38,7 @@ def is_problem(answer: httpx.Response, status: int, kind: str) -> bool:
         ("GET", "/v1/replacements?since=0001-01-01T00:00:00%2B14:00", None, 422, "invalid-input"),
     ],
 )
-async def test_what_is_wrong_is_a_problem(
+async def test_invalid_request_gets_a_problem_response(
     api: Api, method: str, path: str, body: object, status: int, kind: str
 ) -> None:
     async with api.by("ann") as http:
@@ -58,16 +58,18 @@ async def test_what_is_wrong_is_a_problem(
         (b'{"user_cluster": ' + b"9" * 10_000 + b"}", "application/json", 400, "bad-request"),
     ],
 )
-async def test_a_body_that_is_no_json(api: Api, content: bytes, kind: str, status: int, problem: str) -> None:
+async def test_body_that_is_not_json_is_refused(
+    api: Api, content: bytes, kind: str, status: int, problem: str
+) -> None:
     async with api.by("ann") as http:
         answer = await http.post("/v1/replacements", content=content, headers={"Content-Type": kind})
     assert is_problem(answer, status, problem), answer.text
 
 
-class TestTheBody:
-    """It is bounded while it arrives."""
+class TestBodyLimits:
+    """The body is limited while it arrives."""
 
-    async def test_one_that_says_that_it_is_too_long_is_not_read(self, apis: Apis) -> None:
+    async def test_body_with_too_large_content_length_is_not_read(self, apis: Apis) -> None:
         api = apis.one(max_body_bytes=2048)
         read = 0
 
@@ -82,7 +84,7 @@ class TestTheBody:
         assert is_problem(answer, 413, "too-large")
         assert read == 0
 
-    async def test_one_in_chunks_is_cut_off_where_it_becomes_too_long(self, apis: Apis) -> None:
+    async def test_chunked_body_is_refused_once_it_exceeds_the_limit(self, apis: Apis) -> None:
         api = apis.one(max_body_bytes=2048)
         read = 0
 
@@ -97,7 +99,7 @@ class TestTheBody:
         assert is_problem(answer, 413, "too-large")
         assert read == 3
 
-    async def test_one_that_does_not_come_is_not_waited_for(self, apis: Apis) -> None:
+    async def test_slow_body_times_out(self, apis: Apis) -> None:
         api = apis.one(body_seconds=0.05)
 
         async def never() -> AsyncIterator[bytes]:
@@ -114,10 +116,10 @@ async def asynchronous(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
         yield piece
 
 
-class TestWhoAsks:
+class TestAuthentication:
     """Tokens and roles."""
 
-    async def test_without_a_token_nothing_is_told(self, api: Api) -> None:
+    async def test_request_without_a_token_is_refused(self, api: Api) -> None:
         for method, path in (("GET", ONE), ("POST", "/v1/replacements"), ("GET", "/v1/nothing")):
             async with api.by(None) as http:
                 answer = await http.request(method, path)
@@ -140,7 +142,7 @@ class TestWhoAsks:
             ("reader", "POST", "/v1/webhooks/alertmanager", {"version": "4", "alerts": []}),
         ],
     )
-    async def test_a_token_does_what_its_roles_say_and_nothing_else(
+    async def test_token_is_limited_to_its_roles(
         self, api: Api, name: str, method: str, path: str, body: object
     ) -> None:
         async with api.by(name) as http:
@@ -149,7 +151,7 @@ class TestWhoAsks:
         assert answer.status_code == expected, answer.text
         assert answer.json()["type"] == "urn:replace-etcd:role-missing"
 
-    async def test_a_password_opens_pages_to_read_and_nothing_else(self, api: Api) -> None:
+    async def test_password_is_accepted_only_for_reading_pages(self, api: Api) -> None:
         password = httpx.BasicAuth("whoever", api.secrets["ann"])
         assert (await api.get("/replacements", None, auth=password)).status_code == 200
         unfilled = "/replacements?other=1&user_cluster=&replica=&outcome=&person=&since=&until="
@@ -164,14 +166,16 @@ class TestWhoAsks:
             asked = await http.get("/replacements")
         assert asked.headers["www-authenticate"].startswith("Basic ")
 
-    async def test_the_file_is_read_again_when_it_changes(self, apis: Apis) -> None:
+    async def test_token_file_is_reloaded_when_it_changes(self, apis: Apis) -> None:
         api = apis.one()
         secret, kept = tokens.new_token("new", ["read"])
         async with api.by(None, Authorization=f"Bearer {secret}") as http:
             assert (await http.get("/v1/replacements")).status_code == 401
             tokens.add(apis.tokens_file, kept)
             assert (await http.get("/v1/replacements")).status_code == 200
-            apis.tokens_file.write_text(f"{kept.line}\nann start\n")  # a slip: the last good ones stay
+            apis.tokens_file.write_text(
+                f"{kept.line}\nann start\n"
+            )  # an invalid line: the previous tokens stay valid
             assert (await http.get("/v1/replacements")).status_code == 200
             assert (await api.get("/v1/replacements")).status_code == 200
             assert "line 2" in (await http.get("/readyz")).json()["tokens"]
@@ -179,10 +183,10 @@ class TestWhoAsks:
             assert (await http.get("/v1/replacements")).status_code == 401
 
 
-class TestHowOften:
-    """A bucket for each token, and one for each address that shows none."""
+class TestRateLimits:
+    """Each token has a token bucket, and so has each address that sends no valid token."""
 
-    async def test_a_token_has_its_own_rate(self, apis: Apis) -> None:
+    async def test_each_token_has_its_own_rate_limit(self, apis: Apis) -> None:
         api = apis.one(token_rate_per_minute=8)
         async with api.by("ann") as http:
             answers = [await http.get("/v1/nothing") for _ in range(3)]
@@ -191,7 +195,9 @@ class TestHowOften:
         assert 0 < int(answers[2].headers["retry-after"]) <= 8
         assert (await api.get("/v1/nothing", "bob")).status_code == 404
 
-    async def test_guesses_are_an_addresss_and_shut_nobody_out(self, apis: Apis) -> None:
+    async def test_invalid_tokens_count_against_the_address_and_block_no_valid_token(
+        self, apis: Apis
+    ) -> None:
         api = apis.one(address_rate_per_minute=8)
         async with api.by(None, Authorization="Bearer retcd_guess") as http:
             answers = [await http.get("/v1/replacements") for _ in range(3)]
@@ -199,19 +205,21 @@ class TestHowOften:
         assert [answer.status_code for answer in answers] == [401, 401, 429]
         assert (await api.get("/v1/replacements")).status_code == 200
 
-    def test_a_bucket_refills_and_the_quiet_ones_are_forgotten(self) -> None:
+    def test_bucket_refills_and_idle_buckets_are_evicted(self) -> None:
         now = 0.0
         limits = RateLimits(60, clock=lambda: now)
         assert [limits.take("a") for _ in range(16)] == [0] * 15 + [1]
         now = 1.0
         assert (limits.take("a"), limits.take("a")) == (0, 1)
-        for number in range(MOST_KEYS):
+        for number in range(MAX_KEYS):
             limits.take(str(number))
-        assert len(limits._buckets) == MOST_KEYS
+        assert len(limits._buckets) == MAX_KEYS
         assert "a" not in limits._buckets
 
 
-async def test_a_defect_is_a_problem_that_tells_nothing(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unexpected_exception_gets_a_problem_without_details(
+    api: Api, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def broken(*_: object) -> None:
         raise RuntimeError("password=hunter2")
 
@@ -221,7 +229,7 @@ async def test_a_defect_is_a_problem_that_tells_nothing(api: Api, monkeypatch: p
     assert "hunter2" not in answer.text
 
 
-async def test_an_answer_that_takes_too_long_is_given_up(apis: Apis, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_request_that_takes_too_long_is_aborted(apis: Apis, monkeypatch: pytest.MonkeyPatch) -> None:
     async def stuck(*_: object) -> None:
         await asyncio.Event().wait()
 
@@ -231,7 +239,7 @@ async def test_an_answer_that_takes_too_long_is_given_up(apis: Apis, monkeypatch
     assert answer.headers["retry-after"]
 
 
-async def test_every_answer_has_the_headers_that_keep_a_browser_in_bounds(api: Api) -> None:
+async def test_every_response_has_the_security_headers(api: Api) -> None:
     for path in ("/replacements", "/v1/nothing", "/healthz"):
         headers = (await api.get(path)).headers
         assert headers["x-content-type-options"] == "nosniff"
@@ -240,7 +248,7 @@ async def test_every_answer_has_the_headers_that_keep_a_browser_in_bounds(api: A
 
 
 class TestProbes:
-    """For what runs the API."""
+    """The endpoints for the platform that runs the API."""
 
     async def test_readiness_names_what_is_missing(self, apis: Apis) -> None:
         with refused_address() as address:
@@ -252,7 +260,7 @@ class TestProbes:
         assert told["audit"] != "ok"
         assert "hunter2" not in answer.text
 
-    async def test_figures_name_routes_and_nobody(self, api: Api) -> None:
+    async def test_metrics_contain_routes_but_no_names(self, api: Api) -> None:
         for number in range(5):
             await api.get(f"/v1/replacements/user-cluster-{number}")
             await api.get(f"/{number}")
@@ -265,7 +273,7 @@ class TestProbes:
         assert "user-cluster" not in figures
         assert "ann" not in figures
 
-    async def test_the_description_has_examples_and_problems_and_no_foreign_scripts(self, api: Api) -> None:
+    async def test_openapi_has_examples_and_problems_and_loads_no_external_scripts(self, api: Api) -> None:
         described = (await api.get("/openapi.json", None)).json()
         start = described["paths"]["/v1/replacements"]["post"]
         assert start["requestBody"]["content"]["application/json"]["examples"]

@@ -1,4 +1,4 @@
-"""`/v1/replacements`: a start, what becomes of it, and answers to it, with a real Temporal and the real workflow."""
+"""`/v1/replacements`: starting, following and answering replacements, with a real Temporal and the real workflow."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def test_a_start_is_accepted_and_followed_to_its_end(
     assert (events[0].kind, events[0].data["by"]) == ("requested", "ann")
 
 
-async def test_who_started_one_that_names_nobody_is_told(
+async def test_client_identity_is_reported_if_the_request_names_nobody(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:
     run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
@@ -62,7 +62,7 @@ async def test_who_started_one_that_names_nobody_is_told(
     await run.terminate()
 
 
-async def test_a_refusal_is_told_with_its_reason(
+async def test_refusal_is_reported_with_its_reason(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:
     script.answers["preflight"] = PreflightResult(plan=REFUSING)
@@ -73,7 +73,7 @@ async def test_a_refusal_is_told_with_its_reason(
     assert "1 of 3 (recover it)" in ended["reason"]
 
 
-async def test_a_long_incident_in_any_script_ends_no_run(
+async def test_long_incident_in_any_alphabet_does_not_fail_the_run(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:
     body = {"user_cluster": user_cluster, "incident": "\N{SNOWMAN}\U0001f525" * 500, "dry_run": True}
@@ -83,7 +83,7 @@ async def test_a_long_incident_in_any_script_ends_no_run(
     assert ended["outcome"] == "planned"
 
 
-async def test_a_second_one_is_refused_and_names_the_one_that_runs(
+async def test_second_start_is_refused_and_names_the_running_replacement(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:
     script.block("drain_node")
@@ -96,7 +96,7 @@ async def test_a_second_one_is_refused_and_names_the_one_that_runs(
     assert second.headers["location"] == first.headers["location"]
 
 
-async def test_where_nobody_works_it_says_so(apis: Apis, user_cluster: str) -> None:
+async def test_missing_worker_is_reported(apis: Apis, user_cluster: str) -> None:
     api = apis.one(queue="nobody-polls-this", answer_seconds=0.5)
     answer = await api.post("/v1/replacements", {"user_cluster": user_cluster})
     assert answer.status_code == 202
@@ -113,7 +113,7 @@ async def unreachable(*_: object, **__: object) -> None:
     raise RPCError("connection refused", RPCStatusCode.UNAVAILABLE, b"")
 
 
-async def test_a_start_is_accepted_also_where_nobody_can_say_whether_a_worker_polls(
+async def test_start_is_accepted_if_the_check_for_a_worker_fails(
     apis: Apis, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     api = apis.one(queue="nobody-polls-this")
@@ -125,7 +125,7 @@ async def test_a_start_is_accepted_also_where_nobody_can_say_whether_a_worker_po
     assert (seen.status_code, seen.json()["type"]) == (503, "urn:replace-etcd:unavailable")
 
 
-async def test_while_temporal_does_not_answer_no_run_is_said_to_have_ended_without_an_end(
+async def test_run_is_not_reported_as_ended_while_temporal_is_unavailable(
     api: Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     runs, over = Run(user_cluster="it-runs"), Run(user_cluster="it-is-over")
@@ -136,7 +136,9 @@ async def test_while_temporal_does_not_answer_no_run_is_said_to_have_ended_witho
     assert (ended["running"], ended["outcome"]) == (False, "replaced")
 
 
-async def test_one_that_holds_says_why(client: Client, api: Api, script: Script, user_cluster: str) -> None:
+async def test_held_replacement_reports_its_reason(
+    client: Client, api: Api, script: Script, user_cluster: str
+) -> None:
     script.fail("add_member", "NoProgress")
     guarding = script.block("stand_guard")
     async with working(client, script):
@@ -150,15 +152,15 @@ async def test_one_that_holds_says_why(client: Client, api: Api, script: Script,
 
 
 async def runs_of(client: Client, user_cluster: str) -> int:
-    """How many runs Temporal lists; the newest of them has ended, so that the list has come that far."""
+    """The number of runs that Temporal lists, once the list shows that the newest run has ended."""
     return (await client.count_workflows(f"EtcdUserCluster = '{user_cluster}'")).count
 
 
-class TestARepeat:
+class TestRepeatedStart:
     """The same key finds the same run."""
 
     @pytest.mark.parametrize("how", some_of(["key", "incident"], "key"))
-    async def test_also_after_the_end(
+    async def test_repeated_request_finds_the_run_after_its_end(
         self, client: Client, apis: Apis, script: Script, user_cluster: str, how: str
     ) -> None:
         api, other = apis.one(), apis.one()
@@ -178,7 +180,7 @@ class TestARepeat:
         assert (other_body.status_code, other_body.json()["type"]) == (422, "urn:replace-etcd:key-reused")
 
     @pytest.mark.parametrize("kind", some_of(["sqlite", "postgresql"], "sqlite"))
-    async def test_from_two_processes_at_once(
+    async def test_concurrent_requests_to_two_processes_start_one_run(
         self, client: Client, apis: Apis, script: Script, user_cluster: str, kind: str
     ) -> None:
         body = {"user_cluster": user_cluster, "incident": "INC-8", "dry_run": True}
@@ -236,7 +238,7 @@ class TestARepeat:
         monkeypatch: pytest.MonkeyPatch,
         dry_run: bool,
     ) -> None:
-        """A plan has an id of its own each time; a replacement may have been followed by another one."""
+        """Each plan has its own workflow id; a replacement may have been followed by a newer run."""
         body, key = {"user_cluster": user_cluster, "dry_run": dry_run}, {"Idempotency-Key": "k"}
         start, lost = replacements.start, []
 
@@ -257,7 +259,7 @@ class TestARepeat:
         assert (first.status_code, between.status_code, other.status_code) == (503, 202, 422)
         assert [(again.status_code, again.json()["id"]) for again in repeats] == [(200, run.run_id)] * 2
 
-    async def test_a_start_that_did_not_get_through_is_started_by_the_repeat(
+    async def test_start_that_never_reached_temporal_is_made_by_the_retry(
         self, client: Client, api: Api, script: Script, user_cluster: str, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         body, key = {"user_cluster": user_cluster}, {"Idempotency-Key": "k"}
@@ -282,10 +284,10 @@ class TestARepeat:
         assert first.json()["id"] != second.json()["id"]
 
 
-class TestWithoutItsStore:
-    """A store that cannot be reached never stops a repair."""
+class TestWithoutAuditDatabase:
+    """An unreachable audit database never blocks a replacement."""
 
-    async def test_a_start_goes_on_and_says_what_is_lost(
+    async def test_start_succeeds_and_warns_that_the_key_is_not_stored(
         self, client: Client, apis: Apis, script: Script, user_cluster: str
     ) -> None:
         body = {"user_cluster": user_cluster, "incident": "INC-9"}
@@ -307,7 +309,7 @@ class TestWithoutItsStore:
 
 
 class TestFourEyes:
-    """Who asks is who the token is, and does not approve as well."""
+    """The requester is the name of the token, and may not also approve."""
 
     async def test_the_starter_cannot_approve_and_somebody_else_can(
         self, client: Client, api: Api, script: Script, user_cluster: str
@@ -328,7 +330,7 @@ class TestFourEyes:
         rejected = [event for event in await api.audit(run_id) if event.kind == "rejected"]
         assert [(event.data["update"], event.data["by"]) for event in rejected] == [("approve", "ann")]
 
-    async def test_who_is_to_approve_sees_the_steps_and_the_pods_that_are_evicted(
+    async def test_approver_sees_the_steps_and_the_pods_to_be_evicted(
         self, client: Client, api: Api, script: Script, user_cluster: str
     ) -> None:
         pod = DrainedPod(namespace="shop", name="till-0", uid="uid-till", evict=True)
@@ -358,9 +360,9 @@ class TestFourEyes:
 
 
 class TestAnswers:
-    """What is not taken is a problem, and stands in the audit."""
+    """A rejected answer gets a problem response, and is recorded in the audit."""
 
-    async def test_one_that_nobody_waits_for(
+    async def test_unexpected_answer_is_rejected(
         self, client: Client, api: Api, script: Script, user_cluster: str
     ) -> None:
         begun = script.block("drain_node")
@@ -385,7 +387,7 @@ class TestAnswers:
         assert [one["update"] for one in rejected] == ["resolve", "confirm_node_down", "abort"]
         assert rejected[0]["said"] == {"choice": "retry", "by": "bob", "reason": "now"}
 
-    async def test_of_a_run_that_nobody_knows(self, api: Api) -> None:
+    async def test_unknown_run_is_not_found(self, api: Api) -> None:
         for path in ("", "/audit"):
             for name in ("no-such-cluster", "019abc2e-8b1f-7c52-9d6e-2f4a6c0d9e11"):
                 answer = await api.get(f"/v1/replacements/{name}{path}")
@@ -393,10 +395,10 @@ class TestAnswers:
         assert (await api.post("/v1/replacements/no-such-cluster/abort")).status_code == 404
 
 
-class TestTheList:
-    """It comes from the audit, in pages."""
+class TestList:
+    """The list comes from the audit, in pages."""
 
-    async def test_is_filtered_and_paged(self, client: Client, api: Api, script: Script) -> None:
+    async def test_list_is_filtered_and_paged(self, client: Client, api: Api, script: Script) -> None:
         async with working(client, script):
             ids = []
             for number in range(3):
@@ -417,10 +419,10 @@ class TestTheList:
         ).json()
         assert [item["user_cluster"] for item in of_one["items"]] == ["listed-2", "listed-0"]
         assert (await api.get("/v1/replacements?plans=true&until=2020-01-01")).json()["items"] == []
-        story = (await api.get(f"/v1/replacements/{ids[0]}/audit")).json()
-        assert story["replacement"]["requested_by"] == story["events"][0]["data"]["by"] == "ann"
+        details = (await api.get(f"/v1/replacements/{ids[0]}/audit")).json()
+        assert details["replacement"]["requested_by"] == details["events"][0]["data"]["by"] == "ann"
 
-    async def test_a_browser_sees_the_list_and_each_story(
+    async def test_browser_shows_the_list_and_each_replacement(
         self, client: Client, api: Api, script: Script, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(pages, "PAGE_SIZE", 1)
@@ -438,7 +440,7 @@ class TestTheList:
         assert "&lt;script&gt;" in second.text
         assert "<script" not in second.text
         assert run_id not in second.text
-        story = await api.get(f"/replacements/{run_id}", None, auth=password)
-        assert (story.status_code, "seen-in-a-browser" in story.text) == (200, True)
-        assert "<script" not in story.text
-        assert story.headers["content-type"].startswith("text/html")
+        details = await api.get(f"/replacements/{run_id}", None, auth=password)
+        assert (details.status_code, "seen-in-a-browser" in details.text) == (200, True)
+        assert "<script" not in details.text
+        assert details.headers["content-type"].startswith("text/html")

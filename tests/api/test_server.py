@@ -1,4 +1,4 @@
-"""`replace-etcd api` as a process: TLS, client certificates, an orderly end, and one sentence where it cannot start."""
+"""`replace-etcd api` as a process: TLS, client certificates, graceful shutdown, and errors at startup."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def authority() -> trustme.CA:
 
 @pytest.fixture
 def environment(server: TemporalServer, tmp_path: Path, authority: trustme.CA) -> dict[str, str]:
-    """What a server with TLS needs."""
+    """The environment variables of a server with TLS."""
     certificate = authority.issue_cert("127.0.0.1")
     certificate.private_key_pem.write_to_path(tmp_path / "key.pem")
     for number, piece in enumerate(certificate.cert_chain_pems):
@@ -49,7 +49,7 @@ def environment(server: TemporalServer, tmp_path: Path, authority: trustme.CA) -
 
 
 def encrypted(key: bytes) -> bytes:
-    """The same key, for those who know its passphrase."""
+    """The same key, encrypted with a passphrase."""
     return serialization.load_pem_private_key(key, None).private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -57,7 +57,7 @@ def encrypted(key: bytes) -> bytes:
     )
 
 
-async def test_it_serves_with_tls_for_those_with_a_certificate_and_a_token(
+async def test_tls_server_requires_a_client_certificate_and_a_token(
     environment: dict[str, str], authority: trustme.CA
 ) -> None:
     code, secret, _ = await said("token", "ann", "--role", "read", **environment)
@@ -120,7 +120,7 @@ async def test_it_serves_with_tls_for_those_with_a_certificate_and_a_token(
         ({"TEMPORAL_ADDRESS": "{address}"}, "Temporal does not answer at {address}"),
     ],
 )
-def test_what_is_wrong_with_its_settings_is_one_sentence(
+def test_invalid_setting_is_reported_in_one_sentence(
     environment: dict[str, str],
     tmp_path: Path,
     changed: dict[str, str],
@@ -140,9 +140,7 @@ def test_what_is_wrong_with_its_settings_is_one_sentence(
     assert re.match(f"replace-etcd: .*{sentence.replace('{address}', address)}", said.err), said.err
 
 
-def test_where_the_extra_is_missing_it_says_which(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setitem(sys.modules, "uvicorn", None)
     monkeypatch.delitem(sys.modules, "replace_etcd.api.server", raising=False)
     monkeypatch.delattr(replace_etcd.api, "server", raising=False)
@@ -153,7 +151,7 @@ def test_where_the_extra_is_missing_it_says_which(
     )
 
 
-def test_without_tls_it_stays_on_this_machine(capsys: pytest.CaptureFixture[str]) -> None:
+def test_without_tls_only_a_local_address_is_allowed(capsys: pytest.CaptureFixture[str]) -> None:
     assert serve_api("0.0.0.0:0") == 2
     assert "tokens would be sent unencrypted" in capsys.readouterr().err
 

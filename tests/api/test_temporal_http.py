@@ -1,4 +1,4 @@
-"""The other way over HTTP: Temporal's own API, with the curl commands of docs/start.md."""
+"""Starting a replacement through Temporal's own HTTP API, with the curl commands of docs/start.md."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ GUIDE = (Path(__file__).parents[2] / "docs" / "start.md").read_text()
 
 
 def commands(server: TemporalServer, user_cluster: str) -> list[str]:
-    """Those of the guide, for this server and this user cluster."""
+    """The curl commands of the guide, adapted to this server and this user cluster."""
     block = re.search(r"```\n(curl --fail-with-body .*?)```", GUIDE, re.DOTALL)
     assert block is not None
     text = block[1].replace("http://127.0.0.1:7243", server.http).replace("user-cluster-1", user_cluster)
@@ -27,7 +27,7 @@ def commands(server: TemporalServer, user_cluster: str) -> list[str]:
 
 
 async def typed(command: str) -> tuple[int, Any]:
-    """What a shell makes of it."""
+    """Run the command in a shell, and return its result."""
     process = await asyncio.create_subprocess_shell(command, stdout=asyncio.subprocess.PIPE)
     async with asyncio.timeout(30):
         out, _ = await process.communicate()
@@ -35,11 +35,11 @@ async def typed(command: str) -> tuple[int, Any]:
 
 
 @pytest.mark.needs("curl")
-async def test_the_guides_curl_starts_one_once_and_asks_how_it_stands(
+async def test_curl_commands_of_the_guide_start_one_replacement_and_query_its_progress(
     client: Client, server: TemporalServer, script: Script, user_cluster: str
 ) -> None:
     start, query = commands(server, user_cluster)
-    script.queue = "replace-etcd"  # the guide's
+    script.queue = "replace-etcd"  # the task queue of the guide
     begun = script.block("drain_node")
     async with working(client, script):
         code, first = await typed(start)

@@ -1,4 +1,4 @@
-"""Alerts: what a real Alertmanager has sent (0.25.0, recorded), and what PagerDuty's documentation says it sends."""
+"""The webhooks, with recorded notifications of Alertmanager 0.25.0 and the events that PagerDuty documents."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ SECRET = "a secret of the subscription"
 
 
 def recorded(state: str, user_cluster: str) -> Any:
-    """A notification of a real Alertmanager, about another user cluster than the recorded one."""
+    """A recorded notification of a real Alertmanager, with its user cluster replaced."""
     return json.loads(
         (HERE / f"alertmanager_{state}.json").read_text().replace("user-cluster-1", user_cluster)
     )
 
 
 class TestAlertmanager:
-    """The recorded notifications."""
+    """The webhook for Alertmanager, with the recorded notifications."""
 
     async def test_a_storm_of_one_alert_makes_one_plan(
         self, client: Client, apis: Apis, script: Script, user_cluster: str
@@ -56,7 +56,7 @@ class TestAlertmanager:
         )
         assert ended["incident"].startswith("EtcdMemberDown 85cc88d9041e7492@2026-")
 
-    async def test_one_that_may_start_a_replacement_waits_for_somebody(
+    async def test_replacement_started_by_an_alert_waits_for_approval(
         self, client: Client, apis: Apis, script: Script, user_cluster: str
     ) -> None:
         api = apis.one(alert_action=AlertAction.REQUIRE_APPROVAL, alert_new_volume=True)
@@ -79,7 +79,7 @@ class TestAlertmanager:
         assert [event.data["state"] for event in noted] == ["resolved"]
         assert noted[0].data["labels"]["user_cluster"] == user_cluster
 
-    async def test_one_that_is_over_starts_nothing(self, api: Api, client: Client, user_cluster: str) -> None:
+    async def test_resolved_alert_starts_nothing(self, api: Api, client: Client, user_cluster: str) -> None:
         answer = await api.post(ALERTS, recorded("resolved", user_cluster), "monitoring")
         assert answer.json()["alerts"][0] == {
             "alert": answer.json()["alerts"][0]["alert"],
@@ -89,7 +89,7 @@ class TestAlertmanager:
         }
         assert (await api.get(f"/v1/replacements/{user_cluster}")).status_code == 404
 
-    async def test_what_it_cannot_use_is_ignored_since_alertmanager_does_not_send_it_better(
+    async def test_unusable_alert_is_ignored_because_a_retry_would_not_help(
         self, api: Api, user_cluster: str
     ) -> None:
         group = recorded("firing", user_cluster)
@@ -103,7 +103,9 @@ class TestAlertmanager:
             ("ignored", "invalid: user_cluster"),
         ]
 
-    async def test_without_the_store_it_is_sent_again(self, apis: Apis, user_cluster: str) -> None:
+    async def test_alertmanager_is_asked_to_retry_while_the_store_is_unavailable(
+        self, apis: Apis, user_cluster: str
+    ) -> None:
         api = apis.one(audit="")
         answer = await api.post(ALERTS, recorded("firing", user_cluster), "monitoring")
         assert answer.status_code == 503
@@ -139,7 +141,7 @@ def signed(body: bytes, *secrets: str) -> str:
 
 
 class TestPagerDuty:
-    """Signed bodies."""
+    """The webhook for PagerDuty, with signed bodies."""
 
     @pytest.fixture
     def api(self, apis: Apis, tmp_path: Path) -> Api:
@@ -180,7 +182,7 @@ class TestPagerDuty:
         assert replayed.json()["replacement"] == noted.json()["replacement"] == first.json()["replacement"]
 
     @pytest.mark.parametrize("signature", [None, "", "v1=", "v1=" + "0" * 64, "v0=é", "v1=é"])
-    async def test_what_is_not_signed_is_not_read(
+    async def test_unsigned_event_is_refused(
         self, api: Api, user_cluster: str, signature: str | None
     ) -> None:
         body = event(user_cluster)
@@ -197,7 +199,7 @@ class TestPagerDuty:
             ("incident.acknowledged", timedelta(), "are ignored"),
         ],
     )
-    async def test_what_is_signed_and_leads_to_nothing_is_taken(
+    async def test_signed_event_that_starts_nothing_is_accepted(
         self, api: Api, user_cluster: str, kind: str, age: timedelta, why: str
     ) -> None:
         body = event(user_cluster, kind, age=age)
@@ -205,12 +207,12 @@ class TestPagerDuty:
         assert (answer.status_code, answer.json()["result"]) == (200, "ignored")
         assert re.search(why, answer.json()["detail"])
 
-    async def test_its_test_event_is_taken(self, api: Api) -> None:
+    async def test_pagerduty_test_event_is_accepted(self, api: Api) -> None:
         ping = {"id": "x", "event_type": "pagey.ping", "occurred_at": "2026-01-01T00:00:00Z"}
         body = json.dumps({"event": ping | {"data": {"message": "Hello from your friend Pagey!"}}}).encode()
         answer = await self.send(api, body, signed(body, SECRET))
         assert (answer.status_code, answer.json()["result"]) == (200, "ignored")
 
-    async def test_where_it_is_not_set_up_it_is_not_there(self, apis: Apis) -> None:
+    async def test_route_is_not_found_unless_pagerduty_is_configured(self, apis: Apis) -> None:
         answer = await self.send(apis.one(), b"{}", signed(b"{}", ""))
         assert answer.status_code == 404

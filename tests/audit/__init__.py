@@ -1,1 +1,1 @@
-"""The audit: its store on both databases, its chain, its pages, what fills it, and who is told."""
+"""The audit: the store on both databases, the hash chain, the pages, the import, and notifications."""

@@ -1,4 +1,4 @@
-"""What the janitor's sweep does for the audit: runs that were ended before they held a record get their end."""
+"""The janitor's sweep records the end of runs that were terminated before they had written a record."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -33,7 +33,7 @@ def tools_of(audit: AuditLog | None, *terminated: str) -> Toolbox:
     return Toolbox(None, SETTINGS, IDENTITY, runs, audit)  # type: ignore[arg-type]
 
 
-async def test_only_what_was_ended_from_outside_and_has_no_end_gets_one(tmp_path: Path) -> None:
+async def test_end_is_recorded_only_for_terminated_runs_without_one(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'audit.db'}"
     keeper = AuditKeeper(url)
     for name in ("terminated", "running", "recorded", "restored", "not accepted"):
@@ -64,7 +64,7 @@ async def test_only_what_was_ended_from_outside_and_has_no_end_gets_one(tmp_path
 
 
 class Broken:
-    """A store that is out of reach."""
+    """An audit store that is unreachable."""
 
     async def append(self, events: Sequence[AuditEvent]) -> int:
         raise OSError("nobody answers")
@@ -73,7 +73,7 @@ class Broken:
         raise OSError("nobody answers")
 
 
-async def test_a_store_out_of_reach_fails_the_delivery_and_not_the_sweep() -> None:
+async def test_unreachable_store_fails_the_delivery_but_not_the_sweep() -> None:
     tools = tools_of(Broken())
     await ActivityEnvironment().run(complete_audit, tools.audit, tools.runs)
     input = AuditInput(events=Run().whole())

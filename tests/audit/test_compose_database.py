@@ -1,4 +1,4 @@
-"""What `docker-compose.yml` asks of its PostgreSQL, against a real one."""
+"""The PostgreSQL configuration in `docker-compose.yml`, tested against a real PostgreSQL."""
 
 import os
 import socket
@@ -18,13 +18,13 @@ SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_tex
 PASSWORDS = {f"AUDIT_{role}_PASSWORD": f"{role}: it's 100% @home/#1" for role in ("OWNER", "WORKER", "API")}
 
 
-def test_it_is_healthy_when_it_is_initialised_and_takes_the_passwords_of_the_audit(
+def test_database_is_healthy_once_initialised_and_accepts_the_audit_passwords(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     path = f"{postgres.binaries()}:{os.environ['PATH']}"
     _, *health = SERVICES["postgresql"]["healthcheck"]["test"]
     with postgres.running() as url, socket.socket() as held:
-        held.bind(("127.0.0.1", 0))  # nobody else answers on the port meanwhile
+        held.bind(("127.0.0.1", 0))  # reserves the port
         port = held.getsockname()[1]
         probe = {"PATH": path, "PGPORT": str(port)}
         early = subprocess.run(health, env=probe, capture_output=True, text=True, check=False)
@@ -41,7 +41,7 @@ def test_it_is_healthy_when_it_is_initialised_and_takes_the_passwords_of_the_aud
 
 
 def sign_in(environment: dict[str, str], port: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As a service does: with the URL and the password in its environment, and with no other password."""
+    """Sign in as a service does: with the URL and the password from its environment, and no other password."""
     password = PASSWORDS[environment["PGPASSWORD"].removeprefix("${").partition(":")[0]]
     engine = engine_of(environment["REPLACE_ETCD_AUDIT"].replace("@postgresql/", f"@127.0.0.1:{port}/"))
     monkeypatch.setenv("PGPASSWORD", "a default")

@@ -1,4 +1,4 @@
-"""A list that stays quick for years, on a database that a release before has made."""
+"""Listing stays fast with years of runs, also on a database that an earlier release created."""
 
 import pytest
 from sqlalchemy import event, inspect, text
@@ -57,7 +57,7 @@ def test_a_page_takes_no_longer_with_many_runs(url):
     assert {name: many[name] for name in LISTS if many[name] > 3 * few[name]} == {}
 
 
-def test_a_database_of_the_release_before_gets_its_indices_from_the_owner(store, url):
+def test_owner_adds_the_indices_to_a_database_of_an_earlier_release(store, url):
     def indices():
         return {index["name"] for index in inspect(engine).get_indexes("audit_events")}
 

@@ -1,4 +1,4 @@
-"""Notices against a local receiver: what each is sent, what is signed, and that a retry tells nobody twice."""
+"""Notices to a local receiver: the format for each receiver, the signature, and that a retry notifies nobody twice."""
 
 import asyncio
 import hashlib
@@ -27,7 +27,7 @@ CLIENT = "temporal-cli:ann@host"
 
 
 class Receiver:
-    """What came in, by path; answers with the status that is set for it."""
+    """Records the requests by path, and responds with the status that is set for the path."""
 
     def __init__(self, url: str = "") -> None:
         self.url = url
@@ -95,8 +95,8 @@ def notice(event: WaitReason | Outcome = WaitReason.HELD, **fields: Any) -> Noti
     )
 
 
-async def send(receivers: Receivers | None, told: Notice, *, before: str = "") -> str:
-    """One attempt of the activity, with the last heartbeat of the one before."""
+async def send(receivers: Receivers | None, sent: Notice, *, before: str = "") -> str:
+    """Run one attempt of the activity, given the last heartbeat of the previous attempt."""
     environment = ActivityEnvironment()
     if before:
         environment.info = type(environment.info)(
@@ -107,7 +107,7 @@ async def send(receivers: Receivers | None, told: Notice, *, before: str = "") -
     tools = Toolbox(None, Settings(), TemporalIdentity("", ""), Runs(), messenger=receivers)  # type: ignore[arg-type]
     try:
         done = await environment.run(
-            NotificationActivities(tools).send_notification, NoticeInput(notice=told)
+            NotificationActivities(tools).send_notification, NoticeInput(notice=sent)
         )
     except ApplicationError as error:
         error.details_of_heartbeat = beats  # type: ignore[attr-defined]
@@ -115,7 +115,7 @@ async def send(receivers: Receivers | None, told: Notice, *, before: str = "") -
     return done.note
 
 
-async def test_each_receiver_is_told_in_its_own_words(receiver: Receiver) -> None:
+async def test_each_receiver_gets_its_own_format(receiver: Receiver) -> None:
     await send(Receivers.of(settings(receiver)), notice())
     (headers, body), *others = receiver.came["/webhook"]
     assert others == []
@@ -136,12 +136,12 @@ async def test_each_receiver_is_told_in_its_own_words(receiver: Receiver) -> Non
 @pytest.mark.parametrize(
     ("fields", "told"), [({"requested_by": "ann"}, "ann"), ({}, CLIENT), ({"run_id": "old"}, "not recorded")]
 )
-async def test_whoever_asked_is_named(receiver: Receiver, fields: dict[str, str], told: str) -> None:
+async def test_notice_names_the_requester(receiver: Receiver, fields: dict[str, str], sent: str) -> None:
     await send(Receivers.of(settings(receiver)), notice().model_copy(update=fields))
-    assert receiver.bodies("/webhook")[0]["requested_by"] == told
+    assert receiver.bodies("/webhook")[0]["requested_by"] == sent
 
 
-async def test_a_good_end_resolves_the_alert(receiver: Receiver) -> None:
+async def test_successful_outcome_resolves_the_alert(receiver: Receiver) -> None:
     for end in (WaitReason.HELD, Outcome.REPLACED):
         await send(Receivers.of(settings(receiver)), notice(end))
     held, ended = receiver.bodies("/pagerduty")
@@ -154,7 +154,7 @@ def test_every_event_either_alerts_or_resolves() -> None:
         assert (action == "trigger") == (event in SEVERITIES)
 
 
-async def test_a_retry_tells_only_those_who_have_not_heard(receiver: Receiver) -> None:
+async def test_retry_skips_receivers_that_were_notified(receiver: Receiver) -> None:
     receivers = Receivers.of(settings(receiver, notify_seconds=0.5))
     receiver.status["/webhook"] = 503
     receiver.silent.add("/pagerduty")
@@ -173,7 +173,7 @@ async def test_a_retry_tells_only_those_who_have_not_heard(receiver: Receiver) -
     }
 
 
-async def test_whoever_has_heard_is_not_forgotten_by_an_attempt_that_is_cut_off(receiver: Receiver) -> None:
+async def test_interrupted_attempt_keeps_the_list_of_notified_receivers(receiver: Receiver) -> None:
     receiver.status["/webhook"] = 503
     with pytest.raises(ApplicationError) as caught:
         await send(Receivers.of(settings(receiver)), notice(), before="told: slack, pagerduty")
@@ -184,7 +184,7 @@ async def test_whoever_has_heard_is_not_forgotten_by_an_attempt_that_is_cut_off(
 
 
 @pytest.mark.parametrize("status", [400, 410])
-async def test_a_receiver_that_is_gone_is_given_up(receiver: Receiver, status: int) -> None:
+async def test_delivery_to_an_unreachable_receiver_is_given_up(receiver: Receiver, status: int) -> None:
     receiver.status |= {"/slack/T0/secret-path": status, "/webhook": 503}
     with pytest.raises(ApplicationError, match=r"^webhook: HTTP status 503$") as caught:
         await send(Receivers.of(settings(receiver)), notice())
@@ -196,7 +196,7 @@ async def test_a_receiver_that_is_gone_is_given_up(receiver: Receiver, status: i
     assert [len(came) for came in receiver.came.values()] == [2, 1, 1]
 
 
-async def test_what_goes_wrong_is_said_without_the_address() -> None:
+async def test_error_does_not_contain_the_url() -> None:
     with refused_address() as address:
         chosen = Settings(notify_slack_url=f"http://{address}/T0/secret-path")
         with pytest.raises(ApplicationError) as caught:
@@ -206,6 +206,6 @@ async def test_what_goes_wrong_is_said_without_the_address() -> None:
     assert "secret-path" not in repr(chosen)
 
 
-async def test_without_a_receiver_nobody_is_told() -> None:
+async def test_nothing_is_sent_without_a_receiver() -> None:
     assert Receivers.of(Settings()) is None
     assert "no receiver" in await send(None, notice())

@@ -1,4 +1,4 @@
-"""The pages: they tell the story, need nothing else, and take nothing from anybody as markup."""
+"""The audit's HTML pages are self-contained and escape all input; exported histories can be imported and shown."""
 
 import base64
 import json
@@ -25,7 +25,7 @@ def imported(name: str) -> ReplacementDetails:
     return story_of(events_of(exported_histories()[name]))
 
 
-def test_a_page_needs_nothing_else_and_runs_nothing() -> None:
+def test_page_is_self_contained_and_has_no_scripts() -> None:
     page = replacement_page(imported("replaced_after_a_hold"))
     assert not re.search(r"<script|<link|<img|\bsrc=|@import|url\((?!#)", page)
     assert "http://" not in page.replace("http://www.w3.org", "")
@@ -40,7 +40,7 @@ def test_a_page_needs_nothing_else_and_runs_nothing() -> None:
     assert page.count('class="bar ') == len(imported("replaced_after_a_hold").steps)
 
 
-def test_what_people_have_written_is_no_markup() -> None:
+def test_user_input_is_escaped() -> None:
     run = Run(incident=EVIL)
     events = [
         run.event(EventKind.STARTED, request={"requested_by": EVIL, "reason": EVIL}),
@@ -48,22 +48,22 @@ def test_what_people_have_written_is_no_markup() -> None:
         run.event(EventKind.REJECTED, by=EVIL, update=EVIL, why=EVIL),
         run.event(EventKind.FINISHED, Outcome.ROLLED_BACK, reason=EVIL),
     ]
-    story = story_of(events)
-    for page in (replacement_page(story), list_page(Page(items=[story.replacement]))):
+    details = story_of(events)
+    for page in (replacement_page(details), list_page(Page(items=[details.replacement]))):
         assert "<script" not in page
         assert "&lt;script&gt;" in page
 
 
 @pytest.mark.parametrize("name", exported_histories())
 def test_every_history_that_was_exported_can_be_imported_and_shown(name: str) -> None:
-    story = imported(name)
+    details = imported(name)
     expected = re.search(r'"outcome": "(\w+)"', exported_histories()[name])
     assert expected is not None
-    assert story.replacement.outcome == expected[1]
-    assert story.replacement.user_cluster == "user-cluster-1"
-    assert story.steps
-    assert not {"stand_guard", "append_audit_events"} & {step.name for step in story.steps}
-    assert f"of {story.replacement.user_cluster}" in replacement_page(story)
+    assert details.replacement.outcome == expected[1]
+    assert details.replacement.user_cluster == "user-cluster-1"
+    assert details.steps
+    assert not {"stand_guard", "append_audit_events"} & {step.name for step in details.steps}
+    assert f"of {details.replacement.user_cluster}" in replacement_page(details)
 
 
 def test_answers_are_imported_with_who_gave_them() -> None:
@@ -79,20 +79,20 @@ def test_answers_are_imported_with_who_gave_them() -> None:
         ("TIMED_OUT", {"workflowExecutionTimedOutEventAttributes": {}}, "the execution timeout"),
     ],
 )
-def test_a_run_that_was_ended_from_outside_is_imported_with_its_end(
+def test_terminated_or_timed_out_run_is_imported_with_its_end(
     kind: str, attributes: dict[str, dict[str, str]], says: str
 ) -> None:
     history = json.loads(exported_histories()["planned"])
     last = history["events"].pop()
     end = {"eventType": f"EVENT_TYPE_WORKFLOW_EXECUTION_{kind}", **attributes}
     history["events"].append({"eventId": last["eventId"], "eventTime": last["eventTime"], **end})
-    end_told = events_of(json.dumps(history))[-1]
-    assert (end_told.kind, end_told.outcome) == (EventKind.INTERRUPTED, Outcome.INTERRUPTED)
-    assert says in end_told.data["reason"]
+    end_event = events_of(json.dumps(history))[-1]
+    assert (end_event.kind, end_event.outcome) == (EventKind.INTERRUPTED, Outcome.INTERRUPTED)
+    assert says in end_event.data["reason"]
 
 
 @pytest.mark.parametrize("asked", ["5", '["a"]', '{"user_cluster": 5}'])
-def test_a_run_that_was_asked_for_in_no_form_of_ours_is_no_traceback(asked: str) -> None:
+def test_malformed_workflow_input_causes_no_traceback(asked: str) -> None:
     history = json.loads(exported_histories()["planned"])
     started = history["events"][0]["workflowExecutionStartedEventAttributes"]
     started["input"]["payloads"][0]["data"] = base64.b64encode(asked.encode()).decode()
@@ -101,24 +101,24 @@ def test_a_run_that_was_asked_for_in_no_form_of_ours_is_no_traceback(asked: str)
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[]", '{"events": []}', '{"events": [{"eventId": "1"}]}', "\x00"])
-def test_what_is_no_history_is_refused_in_a_sentence(text: str) -> None:
+def test_text_that_is_not_a_history_is_refused(text: str) -> None:
     with pytest.raises(InvalidHistory, match="history"):
         events_of(text)
 
 
-def test_windows_say_what_was_missing_and_for_how_long() -> None:
+def test_windows_cover_the_periods_without_budget_and_fault_tolerance() -> None:
     run = Run()
     events = [run.event(EventKind.STARTED, request={})]
     events += [
         run.step(name) for name in ("delete_pod_disruption_budget", "evict_failed_pod", "protect_survivors")
     ]
-    story = story_of(events)
-    budget, tolerance = windows(story, events[-1].at)
+    details = story_of(events)
+    budget, tolerance = windows(details, events[-1].at)
     assert (budget.end - budget.begin, budget.is_open) == (timedelta(seconds=3), False)
     assert (tolerance.end - tolerance.begin, tolerance.is_open) == (timedelta(seconds=3), True)
 
 
-def test_a_wait_ends_with_an_answer_and_not_with_what_an_alert_says_meanwhile() -> None:
+def test_wait_is_ended_by_an_answer_and_not_by_an_alert() -> None:
     run = Run()
     events = [run.event(EventKind.STARTED, request={}), run.event(EventKind.ASKED, choices=["approve"])]
     events += [run.event(EventKind.ALERT), run.event(EventKind.REJECTED), run.event(EventKind.APPROVED)]
@@ -126,7 +126,7 @@ def test_a_wait_ends_with_an_answer_and_not_with_what_an_alert_says_meanwhile() 
     assert (wait.end - wait.begin, wait.is_open) == (timedelta(seconds=3), False)
 
 
-def test_a_long_wait_does_not_push_the_steps_together() -> None:
+def test_long_wait_does_not_compress_the_bars_of_the_steps() -> None:
     run = Run()
     events = [run.event(EventKind.STARTED, request={}), run.step("preflight")]
     run.began += timedelta(hours=20)
@@ -155,11 +155,11 @@ def test_the_new_member_is_shown_in_the_row_of_the_old_one() -> None:
     ("seconds", "words"),
     [(0.24, "0.2 s"), (9, "9 s"), (75, "75 s"), (1800, "30 min"), (2e4, "5.6 h"), (3e5, "3.5 days")],
 )
-def test_times_are_said_as_people_say_them(seconds: float, words: str) -> None:
+def test_durations_are_formatted_in_a_suitable_unit(seconds: float, words: str) -> None:
     assert lasted(seconds) == words
 
 
-def test_an_end_that_nobody_recorded_is_said() -> None:
+def test_page_says_that_no_end_is_recorded() -> None:
     run = Run(began=datetime(2026, 1, 1, tzinfo=UTC))
     page = replacement_page(story_of([run.event(EventKind.STARTED, request={}), run.step("preflight")]))
     assert "no end recorded" in page

@@ -1,4 +1,4 @@
-"""The audit for people: who asked, a year at a glance, and text that a spreadsheet does not execute."""
+"""Reports from the audit: the filter by person, the summary of a year, and CSV that a spreadsheet does not execute."""
 
 import csv
 import io
@@ -41,7 +41,7 @@ def test_a_person_is_found_by_what_they_requested_or_answered(store: AuditStore)
     assert found("%") == set()
 
 
-async def test_who_started_a_run_that_names_nobody_is_recorded() -> None:
+async def test_client_identity_is_recorded_if_the_request_names_nobody() -> None:
     appended = []
 
     async def append(events):
@@ -60,7 +60,7 @@ async def test_who_started_a_run_that_names_nobody_is_recorded() -> None:
     await ActivityEnvironment().run(AuditActivities(tools).append_audit_events, input)
     assert view_of(appended[:1]).requested_by == "temporal-cli:ann@one"
     assert appended[1:] == events[1:]
-    old = view_of(events[:1])  # of a release that recorded nobody
+    old = view_of(events[:1])  # as written by a release that recorded no requester
     assert (old.who_asked, old.model_dump(mode="json")["requested_by"]) == ("not recorded", "not recorded")
 
 
@@ -94,7 +94,7 @@ def test_a_line_that_is_split_elsewhere_has_no_formula_either(separator: str) ->
     assert not [cell for cell in cells if cell.lstrip().startswith(("=", "+", "-", "@"))]
 
 
-def test_a_year_has_its_days_outcomes_and_what_came_again(store: AuditStore) -> None:
+def test_year_has_days_outcomes_and_repeated_replacements(store: AuditStore) -> None:
     for day, outcome in ((1, Outcome.REPLACED), (1, Outcome.REFUSED), (31, Outcome.REPLACED)):
         store.append(Run(began=datetime(2025, 12, day, 23, 59, tzinfo=UTC)).whole(outcome))
     store.append(Run(began=datetime(2026, 1, 1, tzinfo=UTC)).whole())

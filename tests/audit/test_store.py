@@ -1,4 +1,4 @@
-"""The store: appends once, tells of replacements, and shows every change of the past; on both databases."""
+"""The audit store on both databases: idempotent appends, lists and details, and detection of tampering."""
 
 import multiprocessing
 import os
@@ -23,7 +23,7 @@ from tests.support.audit_store import BEGAN, Run
 from tests.support.needs import some_of
 
 
-def test_a_repeat_is_known_as_one(store: AuditStore) -> None:
+def test_repeated_event_is_stored_once(store: AuditStore) -> None:
     events = Run().whole()
     assert store.append(events[:2]) == 2
     assert store.append(events) == 2
@@ -42,18 +42,18 @@ def test_a_replacement_is_a_view_of_its_events(store: AuditStore) -> None:
     view = store.list().items[0]
     assert (view.outcome, view.requested_by, view.reason) == (Outcome.REPLACED, "ann", "as told")
     assert view.started_at == events[0].at
-    story = store.show(run.run_id)
-    assert story is not None
-    assert [(step.name, step.attempts) for step in story.steps] == [("preflight", 1), ("drain_node", 3)]
+    details = store.show(run.run_id)
+    assert details is not None
+    assert [(step.name, step.attempts) for step in details.steps] == [("preflight", 1), ("drain_node", 3)]
 
 
-def test_one_that_no_worker_has_begun_shows_who_asked_for_it(store: AuditStore) -> None:
+def test_run_that_no_worker_has_begun_shows_its_requester(store: AuditStore) -> None:
     run = Run()
     store.append([run.event(EventKind.REQUESTED, by="pager", request={"requested_by": "pager"})])
     assert store.list().items[0].requested_by == "pager"
 
 
-def test_the_last_word_on_an_outcome_counts(store: AuditStore) -> None:
+def test_latest_outcome_is_shown(store: AuditStore) -> None:
     run = Run()
     store.append(run.whole(Outcome.LEFT_INCOMPLETE))
     store.append([run.event(EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason="put back")])
@@ -73,7 +73,7 @@ def test_lists_are_filtered_and_come_in_pages_the_newest_first(store: AuditStore
         store.append(run.whole(Outcome.PLANNED if number == 4 else Outcome.REPLACED))
     page = store.list(limit=2)
     assert [view.run_id for view in page.items] == ["run-3", "run-2"]
-    store.append(Run("run-9", began=BEGAN + timedelta(days=1)).whole())  # what comes meanwhile moves nothing
+    store.append(Run("run-9", began=BEGAN + timedelta(days=1)).whole())  # a new run does not shift the pages
     page = store.list(limit=2, cursor=page.next_cursor)
     assert ([view.run_id for view in page.items], page.next_cursor) == (["run-1", "run-0"], None)
 
@@ -92,13 +92,13 @@ def test_lists_are_filtered_and_come_in_pages_the_newest_first(store: AuditStore
             store.list(cursor=bad)
 
 
-def test_a_run_is_found_as_people_name_it(store: AuditStore) -> None:
+def test_run_is_found_by_id_prefix_or_workflow_id(store: AuditStore) -> None:
     for run in (Run("aa11-old"), Run("aa22-new")):
         store.append(run.whole())
     assert store.find("replace-etcd.user-cluster-1") == "aa22-new"
     assert store.find("user-cluster-1", "replace-etcd.user-cluster-1") == "aa22-new"
     assert store.find("aa11") == "aa11-old"
-    assert store.find("aa") is None, "it could be either"
+    assert store.find("aa") is None, "the prefix is ambiguous"
     assert (store.find("%"), store.find("")) == (None, None)
 
 
@@ -113,7 +113,7 @@ TAMPERED: dict[str, tuple[str, str]] = {
     ),
     "removed": (
         "DELETE FROM audit_events WHERE run_id = 'b' AND number = 2",
-        "event 3 follows event 1: one is missing",
+        "event 3 follows event 1: an event is missing",
     ),
     "cut": ("DELETE FROM audit_events WHERE run_id = 'b' AND number = 4", "run b: event 4 is missing"),
     "missing run": ("DELETE FROM audit_events WHERE run_id = 'b'", "run b is missing"),
@@ -134,7 +134,7 @@ TAMPERED: dict[str, tuple[str, str]] = {
 
 @pytest.mark.parametrize("url", some_of(["sqlite", "postgresql"], "sqlite"), indirect=True)
 @pytest.mark.parametrize("change", list(TAMPERED))
-def test_verify_finds_every_change_of_the_past(store: AuditStore, url: str, change: str) -> None:
+def test_verify_detects_every_kind_of_tampering(store: AuditStore, url: str, change: str) -> None:
     for name in "abc":
         store.append(Run(name).whole())
     assert store.verify().problems == []
@@ -146,7 +146,7 @@ def test_verify_finds_every_change_of_the_past(store: AuditStore, url: str, chan
     assert any(expected in problem for problem in problems), problems
 
 
-def test_a_cut_end_is_found_by_a_head_that_was_noted(store: AuditStore, url: str) -> None:
+def test_deleted_newest_events_are_detected_by_a_noted_head(store: AuditStore, url: str) -> None:
     store.append(Run("a").whole())
     store.append(Run("b").whole())
     noted = store.verify().head
@@ -154,13 +154,13 @@ def test_a_cut_end_is_found_by_a_head_that_was_noted(store: AuditStore, url: str
     for table in ("audit_events", "audit_heads"):
         tamper(engine, f"DELETE FROM {table} WHERE run_id = 'b'")  # noqa: S608 - a name from here
     engine.dispose()
-    assert store.verify().problems == [], "nothing in here can tell"
+    assert store.verify().problems == [], "the database alone does not reveal the deletion"
     (problem,) = store.verify(noted).problems
     assert noted in problem
 
 
 @pytest.mark.parametrize("url", ["postgresql"], indirect=True)
-def test_what_is_appended_while_it_verifies_is_no_change_of_the_past(store: AuditStore, url: str) -> None:
+def test_concurrent_append_does_not_fail_the_verification(store: AuditStore, url: str) -> None:
     store.append(Run("a").whole())
     reading = schema.engine_of(url)
 
@@ -176,7 +176,7 @@ def test_what_is_appended_while_it_verifies_is_no_change_of_the_past(store: Audi
 
 
 def tamper(engine: Engine, statement: str) -> None:
-    """As somebody does who owns the database: in SQLite the triggers go first, in PostgreSQL the order of rows."""
+    """Execute the statement as the database's owner could, after dropping SQLite's triggers."""
     with engine.connect().execution_options(writes=True) as connection, connection.begin():
         if engine.dialect.name == "sqlite":
             found = connection.execute(
@@ -184,7 +184,7 @@ def tamper(engine: Engine, statement: str) -> None:
             ).scalars()
             for trigger in list(found):
                 connection.execute(text(f"DROP TRIGGER {trigger}"))
-        if "CASE" in statement:  # both databases look at uniqueness row by row
+        if "CASE" in statement:  # both databases check uniqueness row by row
             moved = statement.replace("THEN 3 ELSE 2", "THEN 1003 ELSE 1002")
             connection.execute(text(moved))
             connection.execute(text("UPDATE audit_events SET number = number - 1000 WHERE number > 1000"))
@@ -193,7 +193,7 @@ def tamper(engine: Engine, statement: str) -> None:
 
 
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
-def test_sqlite_refuses_changes_of_what_was_appended(store: AuditStore, url: str) -> None:
+def test_sqlite_refuses_to_change_appended_events(store: AuditStore, url: str) -> None:
     store.append(Run().whole())
     engine = schema.engine_of(url)
     for statement in ("DELETE FROM audit_events", "UPDATE audit_heads SET number = 0"):
@@ -202,7 +202,7 @@ def test_sqlite_refuses_changes_of_what_was_appended(store: AuditStore, url: str
 
 
 @pytest.mark.parametrize("url", ["postgresql"], indirect=True)
-def test_in_postgresql_no_role_can_change_what_was_appended(store: AuditStore, url: str) -> None:
+def test_no_postgresql_role_can_change_appended_events(store: AuditStore, url: str) -> None:
     engine = schema.engine_of(url)
     roles = {"worker": "w", "api": "a", "reader": "r"}
     names = {kind: f"{short}_{id(url)}" for kind, short in roles.items()}
@@ -240,7 +240,7 @@ def test_in_postgresql_no_role_can_change_what_was_appended(store: AuditStore, u
 
 
 def test_a_postgresql_that_was_initialised_without_a_locale_keeps_any_text(server: str) -> None:
-    """Its databases have the encoding SQL_ASCII, which the driver would answer with bytes."""
+    """Its databases have the encoding SQL_ASCII, for which the driver would return bytes."""
     engine = schema.engine_of(server)
     with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
         connection.execute(text("CREATE DATABASE ascii TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'"))
@@ -252,7 +252,7 @@ def test_a_postgresql_that_was_initialised_without_a_locale_keeps_any_text(serve
     store.close()
 
 
-def test_what_compose_runs_makes_the_roles_and_the_database(server: str) -> None:
+def test_compose_init_script_creates_the_roles_and_the_database(server: str) -> None:
     script = Path(__file__).parents[2] / "deploy" / "compose" / "create-audit.sh"
     passwords = {f"AUDIT_{role}_PASSWORD": f"it's {role}" for role in ("OWNER", "WORKER", "API")}
     path = f"{postgres.binaries()}:{os.environ['PATH']}"
@@ -270,7 +270,7 @@ def test_what_compose_runs_makes_the_roles_and_the_database(server: str) -> None
 
 
 def append_many(url: str, name: str, number: int) -> None:
-    """In a process of its own."""
+    """Append events; runs in a separate process."""
     opened = AuditStore.open(url)
     for count in range(number):
         opened.append(Run(f"{name}-{count}").whole())
@@ -279,7 +279,9 @@ def append_many(url: str, name: str, number: int) -> None:
 
 def test_appends_of_several_processes_make_one_chain(url: str) -> None:
     forkserver = multiprocessing.get_context("forkserver")
-    forkserver.set_forkserver_preload([__name__])  # to import it takes each process longer than to append
+    forkserver.set_forkserver_preload(
+        [__name__]
+    )  # importing this module takes a process longer than appending
     several = [forkserver.Process(target=append_many, args=(url, name, 10)) for name in "abc"]
     for process in several:  # they also migrate at once
         process.start()
@@ -292,7 +294,7 @@ def test_appends_of_several_processes_make_one_chain(url: str) -> None:
     opened.close()
 
 
-def test_a_key_starts_one_run_whatever_comes_at_once(store: AuditStore) -> None:
+def test_concurrent_claims_of_a_key_start_one_run(store: AuditStore) -> None:
     claims = []
 
     def ask() -> None:
@@ -312,11 +314,11 @@ def test_a_key_starts_one_run_whatever_comes_at_once(store: AuditStore) -> None:
         with pytest.raises(KeyConflict):
             store.claim("INC-7", *other, "plan-etcd.x")
     store.release("INC-7")
-    assert store.recall("INC-7") is not None, "a run is never forgotten"
+    assert store.recall("INC-7") is not None, "a key with a run is never deleted"
     assert store.recall("INC-8") is None
 
 
-def test_a_claim_that_was_refused_or_forgotten_may_be_made_again(
+def test_released_or_expired_claim_can_be_made_again(
     store: AuditStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store.claim("key", "token", "digest", "w")
@@ -327,7 +329,7 @@ def test_a_claim_that_was_refused_or_forgotten_may_be_made_again(
     assert store.claim("key", "token", "digest", "w").is_ours
 
 
-def test_a_claim_that_was_given_up_goes_to_the_next_one_with_its_workflow_id(store: AuditStore) -> None:
+def test_abandoned_claim_is_taken_over_with_its_workflow_id(store: AuditStore) -> None:
     store.claim("key", "token", "digest", "plan-etcd.x")
     store.give_up("key")
     with pytest.raises(KeyConflict):
@@ -341,7 +343,7 @@ def test_a_claim_that_was_given_up_goes_to_the_next_one_with_its_workflow_id(sto
     assert (known.run_id, known.is_ours) == ("run-1", False)
 
 
-def test_runs_without_an_end_are_known(store: AuditStore, a_run: Callable[..., Run]) -> None:
+def test_runs_without_a_recorded_end_are_listed(store: AuditStore, a_run: Callable[..., Run]) -> None:
     store.append(a_run("ended").whole())
     store.append(a_run("open").whole()[:2])
     assert [view.run_id for view in store.unfinished(BEGAN + timedelta(minutes=1))] == ["open"]
@@ -357,7 +359,7 @@ def test_runs_without_an_end_are_known(store: AuditStore, a_run: Callable[..., R
         ("postgresql://u:secret@{address}/d", "Connection refused"),
     ],
 )
-def test_a_store_that_cannot_be_used_says_why_without_its_password(given: str, words: str) -> None:
+def test_store_error_gives_the_reason_without_the_password(given: str, words: str) -> None:
     with refused_address() as address, pytest.raises(AuditUnavailable, match=words) as caught:
         AuditStore.open(given.format(address=address))
     assert "secret" not in str(caught.value)

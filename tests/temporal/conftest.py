@@ -1,4 +1,4 @@
-"""A real Temporal server, and a workflow that waits until it is told to end."""
+"""A real Temporal server, and stand-in workflows that run until they get a signal."""
 
 from collections.abc import AsyncIterator, Iterator
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ ID = "replace-etcd.user-cluster-1"
 
 @workflow.defn
 class Waiting:
-    """Stands for a replacement: it runs until it is told to end, and can be reset to its beginning."""
+    """A stand-in for a replacement: it runs until it gets a signal, and can be reset to its beginning."""
 
     def __init__(self) -> None:
         self._over = False
@@ -33,22 +33,22 @@ class Waiting:
 
     @workflow.signal
     async def end(self) -> None:
-        """Let it complete."""
+        """Complete the workflow."""
         self._over = True
 
     @workflow.signal
     async def fail(self, kind: str) -> None:
-        """Let it fail with an error of that type."""
+        """Fail the workflow with an error of this type."""
         self._failure, self._over = kind, True
 
     @workflow.query
     def began(self) -> bool:
-        """Whether its first task is done."""
+        """Whether the first workflow task is done."""
         return True
 
     @workflow.run
     async def run(self) -> None:
-        """Wait."""
+        """Wait for a signal."""
         await workflow.wait_condition(lambda: self._over)
         if self._failure:
             raise ApplicationError("as it was told", type=self._failure)
@@ -56,29 +56,29 @@ class Waiting:
 
 @workflow.defn
 class WaitingNode:
-    """Stands for the replacements of a whole node: another workflow starts each of them."""
+    """A stand-in for the replacements of a whole node, which are started as child workflows."""
 
     @workflow.run
     async def run(self) -> None:
-        """Start one, and wait for it."""
+        """Start one child workflow, and wait for it."""
         await workflow.execute_child_workflow(Waiting.run, id=ID)
 
 
 @workflow.defn
 class Restoring:
-    """Stands for a restoration: it runs until it is told whose record it has taken over."""
+    """A stand-in for the janitor: it runs until a signal names the run whose record it has taken over."""
 
     def __init__(self) -> None:
         self._run_id = ""
 
     @workflow.signal
     async def end(self, run_id: str) -> None:
-        """Let it complete."""
+        """Complete the workflow."""
         self._run_id = run_id
 
     @workflow.run
     async def run(self) -> RestoreResult:
-        """Wait."""
+        """Wait for the signal."""
         await workflow.wait_condition(lambda: bool(self._run_id))
         record = Restored(
             user_cluster="user-cluster-1",
@@ -90,7 +90,7 @@ class Restoring:
 
 
 class Temporal:
-    """One Temporal with a worker for `Waiting`, and what is asked of it."""
+    """A Temporal namespace with a worker for `Waiting`, and the `TemporalRuns` under test."""
 
     def __init__(self, client: Client, identity: str) -> None:
         self.client = client
@@ -98,7 +98,7 @@ class Temporal:
         self.runs = TemporalRuns(client, identity)
 
     async def start(self) -> WorkflowHandle[Waiting, None]:
-        """Start one; it has begun when this returns."""
+        """Start a `Waiting` workflow, and wait until it has begun."""
         started = await self.client.start_workflow(Waiting.run, id=ID, task_queue=QUEUE)
         await started.query(Waiting.began)
         return self.client.get_workflow_handle_for(Waiting.run, ID, run_id=started.first_execution_run_id)
@@ -126,14 +126,14 @@ class Temporal:
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TemporalServer]:
-    """One with these namespaces, for a module alone: idle, it takes three times as much as one without."""
+    """A server with these namespaces, for one module only: when idle, it costs three times as much as a plain one."""
     with running(tmp_path_factory.mktemp("temporal"), NAMESPACES) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
 def namespaces() -> Iterator[str]:
-    """Those that no test has had."""
+    """The namespaces that no test has used yet."""
     return iter(NAMESPACES)
 
 

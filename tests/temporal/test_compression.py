@@ -1,4 +1,4 @@
-"""A worker may compress what steps get and return; every other process reads it, and results stay plain."""
+"""A worker may compress the inputs and results of steps; other processes read them, and workflow results stay plain."""
 
 import zlib
 
@@ -20,7 +20,7 @@ WORKFLOW = {"workflows": [ReplaceEtcdReplica], "workflow_runner": UnsandboxedWor
 
 
 async def history_of(client, other):
-    """Of a replacement whose waiting steps are done by a worker with the other client."""
+    """The history of a replacement whose waiting steps run on a worker with the other client."""
     script = Script()
     async with (
         Worker(client, task_queue=script.queue, activities=[script.play], **WORKFLOW),
@@ -41,7 +41,9 @@ def size(history):
 
 
 @pytest.mark.parametrize("encrypts", [False, True])
-async def test_a_history_is_smaller_and_opens_without_the_setting(server, monkeypatch, tmp_path, encrypts):
+async def test_compressed_history_is_smaller_and_readable_without_the_setting(
+    server, monkeypatch, tmp_path, encrypts
+):
     monkeypatch.setenv("TEMPORAL_ADDRESS", server.address)
     if encrypts:
         (tmp_path / "keys").write_text(line("key"))
@@ -64,10 +66,10 @@ HUGE = Payload(data=bytes(1_000_000))
 @pytest.mark.parametrize(
     "data", [b"", b"text", zlib.compress(b"\xff"), zlib.compress(HUGE.SerializeToString())], ids=len
 )
-def test_what_is_damaged_or_expands_too_much_is_refused(data):
+def test_damaged_or_excessively_expanding_payload_is_refused(data):
     with pytest.raises(CannotDecrypt, match="cannot be decompressed"):
         Encryption(None).decrypt(Payload(metadata={"encoding": ENCODING}, data=data))
 
 
-def test_what_would_be_refused_is_not_compressed():
+def test_payload_that_decompression_would_refuse_is_not_compressed():
     assert compress(HUGE) == HUGE

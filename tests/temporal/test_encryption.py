@@ -1,4 +1,4 @@
-"""What Temporal stores is encrypted, and whoever has the keys works as before."""
+"""The payloads in Temporal are encrypted, and processes that have the keys work as they do without encryption."""
 
 import asyncio
 import base64
@@ -49,7 +49,7 @@ def test_the_last_key_encrypts_and_each_decrypts(keys):
     assert [encryption.decrypt(each) for each in (before, after, one)] == [one] * 3
 
 
-def test_who_lacks_the_key_is_told_its_id(keys):
+def test_error_names_the_id_of_a_missing_key(keys):
     encrypted = Encryption(KeyFile(keys)).encrypt(Payload(data=b"text"))
     with pytest.raises(CannotDecrypt, match="with the key old, which this process does not have"):
         Encryption(None).decrypt(encrypted)
@@ -67,7 +67,7 @@ def test_who_lacks_the_key_is_told_its_id(keys):
         (f"old {'A' * 43}=\n" * 2, "line 2: another key has the id old"),
     ],
 )
-def test_a_wrong_file_is_one_sentence_without_a_key(tmp_path, text, problem):
+def test_invalid_key_file_is_reported_without_revealing_a_key(tmp_path, text, problem):
     file = tmp_path / "keys"
     file.write_text(text)
     with pytest.raises(BadKeys, match=problem) as error:
@@ -75,14 +75,14 @@ def test_a_wrong_file_is_one_sentence_without_a_key(tmp_path, text, problem):
     assert not [word for word in text.split() if word != "old" and word in str(error.value)]
 
 
-def test_a_file_as_an_editor_of_windows_saves_it_has_the_same_keys(keys):
+def test_key_file_saved_by_a_windows_editor_has_the_same_keys(keys):
     before = KeyFile(keys).read()
     text = keys.read_text().replace("old ", "old\t").replace("\n", "\r\n")
     keys.write_bytes(f"{text}\r\n".encode("utf-8-sig"))
     assert KeyFile(keys).read() == before
 
 
-def test_a_file_that_becomes_invalid_changes_nothing(keys):
+def test_previous_keys_stay_in_use_if_the_file_becomes_invalid(keys):
     file = KeyFile(keys)
     before = file.read()
     keys.write_text("nonsense")
@@ -103,7 +103,7 @@ def test_the_audit_imports_an_encrypted_history(keys):
 
 @activity.defn
 async def fails_once(text: str) -> str:
-    """Heartbeats after a newer key has come, and fails."""
+    """Add a newer key, send a heartbeat, and fail."""
     with open(os.environ[SETTING], "a") as file:  # noqa: ASYNC230 - short
         file.write(line(LONGEST_ID))
     activity.heartbeat(text)
@@ -112,11 +112,11 @@ async def fails_once(text: str) -> str:
 
 @workflow.defn(name=replacements.WORKFLOW)
 class Failing:
-    """Stands for a replacement that names a person in everything that it says."""
+    """A stand-in for a replacement that has a person's name in all its payloads."""
 
     @workflow.run
     async def run(self, request: dict[str, str]) -> None:
-        """Pass the text on, until it is told to end."""
+        """Pass the text to an activity, and run until a signal arrives."""
         await workflow.execute_activity(
             fails_once,
             request["reason"],
@@ -135,7 +135,7 @@ async def until_it_failed(run):
             await asyncio.sleep(0.05)
 
 
-async def test_everything_that_a_run_says_is_encrypted(server, keys, monkeypatch):
+async def test_every_payload_of_a_run_is_encrypted(server, keys, monkeypatch):
     monkeypatch.setenv(SETTING, str(keys))
     monkeypatch.setenv("TEMPORAL_ADDRESS", server.address)
     client = await service.connect()
@@ -150,7 +150,7 @@ async def test_everything_that_a_run_says_is_encrypted(server, keys, monkeypatch
         run = await replacements.start(client, request, QUEUE)
         described = await until_it_failed(run)
     (heartbeat,) = described.raw_description.pending_activities[0].heartbeat_details.payloads
-    assert key_of(heartbeat) == "old"  # as the input, which the worker of the next attempt has to read, too
+    assert key_of(heartbeat) == "old"  # the input's key, which the next attempt's worker needs anyway
     history = await run.fetch_history()
     stored = f"{described.raw_description}{history.to_json()}".encode()
     assert SECRET.encode() not in stored
@@ -166,7 +166,7 @@ class Greeting:
 
     @workflow.run
     async def run(self, name: str) -> str:
-        """Answer."""
+        """Return the result."""
         return f"hello {name}"
 
 

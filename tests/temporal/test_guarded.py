@@ -1,4 +1,4 @@
-"""A Temporal that asks for a certificate or an API key, as `TEMPORAL_...` gives them."""
+"""Connecting to a Temporal that requires a client certificate or an API key, set by the `TEMPORAL_...` variables."""
 
 import ssl
 
@@ -12,13 +12,13 @@ AUTHORITY = "TEMPORAL_TLS_SERVER_CA_CERT_PATH"
 
 
 async def works():
-    """Whether a worker and a command could use it."""
+    """Whether a worker and a command could use this Temporal."""
     client = await service.connect()
     await service.register_search_attributes(client)
     return await replacements.has_worker(client, "nobody") is False
 
 
-async def test_a_client_certificate(server, tmp_path, monkeypatch):
+async def test_client_certificate_is_sent(server, tmp_path, monkeypatch):
     context, settings = certificates(tmp_path)
     monkeypatch.setenv(AUTHORITY, settings[AUTHORITY])
     async with guarded(server.address, context) as address:
@@ -32,7 +32,7 @@ async def test_a_client_certificate(server, tmp_path, monkeypatch):
         assert await works()
 
 
-async def test_an_api_key(server, tmp_path, monkeypatch):
+async def test_api_key_is_sent(server, tmp_path, monkeypatch):
     context, settings = certificates(tmp_path)
     context.verify_mode = ssl.CERT_NONE
     monkeypatch.setenv(AUTHORITY, settings[AUTHORITY])

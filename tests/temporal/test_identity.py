@@ -1,4 +1,4 @@
-"""Which Temporal cluster it is, or one sentence where it does not tell."""
+"""Identifying the Temporal cluster, and the error if the server returns no id."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,11 +14,11 @@ from tests.support.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
 from tests.temporal.conftest import Temporal, Waiting
 
 
-async def test_a_cluster_has_an_id_of_its_own(temporal: Temporal) -> None:
+async def test_each_cluster_has_its_own_id(temporal: Temporal) -> None:
     assert len(await cluster_id(temporal.client)) == 36
 
 
-async def test_one_that_does_not_tell_is_named_in_a_sentence(
+async def test_unreadable_cluster_id_is_reported_in_one_sentence(
     temporal: Temporal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def busy(*_: object) -> None:
@@ -37,7 +37,7 @@ async def refusing(server: TemporalServer, temporal: Temporal, *calls: str) -> A
 
 
 async def test_a_token_for_one_namespace_is_enough(server: TemporalServer, temporal: Temporal) -> None:
-    """Workers that may ask for the cluster, and those that may not, know the records of each other."""
+    """Workers that may read the cluster's id and workers that may not recognise each other's records."""
     async with refusing(server, temporal, *ONE_NAMESPACE_MAY_NOT) as client:
         identity = await cluster_id(client)
         assert identity.startswith("namespace ")
@@ -56,7 +56,9 @@ async def test_a_token_for_one_namespace_is_enough(server: TemporalServer, tempo
     assert await runs.state_of(elsewhere) is Chain.UNKNOWN
 
 
-async def test_it_need_not_list_the_search_attributes(server: TemporalServer, temporal: Temporal) -> None:
+async def test_token_need_not_be_allowed_to_list_search_attributes(
+    server: TemporalServer, temporal: Temporal
+) -> None:
     async with refusing(server, temporal, "ListSearchAttributes") as client:
         with pytest.raises(NotReady, match=r"Request unauthorized\.; let an operator run: temporal operator"):
             await register_search_attributes(client)

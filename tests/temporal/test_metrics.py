@@ -1,4 +1,4 @@
-"""The worker's metrics: each worker says the same of a replacement, also after a restart."""
+"""The worker's metrics: all workers report the same values for a replacement, also after a restart."""
 
 import asyncio
 import re
@@ -22,7 +22,7 @@ from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, Survey
 from replace_etcd.monitoring import collector
 from replace_etcd.monitoring.figures import WAITING, WITHOUT_BUDGET, WITHOUT_FAULT_TOLERANCE
 from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
-from replace_etcd.monitoring.replacements import Replacements
+from replace_etcd.monitoring.replacements import ReplacementMetrics
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.monitoring import named_metrics
 from tests.support.script import VOTERS, Script
@@ -45,20 +45,20 @@ def free_address() -> str:
 
 
 class Process:
-    """A worker's process, as Prometheus reads it."""
+    """The metrics endpoint of a worker's process, as Prometheus reads it."""
 
     def __init__(self, address: str, client: Client) -> None:
         self.client = client
         self._address = address
 
     async def metrics(self) -> dict[str, float]:
-        """By name and label; the task queue is left out."""
+        """The metrics by name and label, without the label for the task queue."""
         async with aiohttp.ClientSession() as session, session.get(f"http://{self._address}/metrics") as page:
             text = re.sub(r'task_queue="\w+",?', "", await page.text()).replace(",}", "}")
         return {name: float(value) for name, value in re.findall(r"^([a-z]\S*) (\S+)$", text, re.MULTILINE)}
 
     async def until(self, series: str) -> dict[str, float]:
-        """All metrics, as the next reading has them after one of them is no longer 0."""
+        """Wait until one metric is no longer 0, and return all metrics of the next reading."""
         await self._until(series, 0.0)
         return await self._until('replace_etcd_read_timestamp_seconds{source="replacements"}', time.time())
 
@@ -73,7 +73,7 @@ class Process:
 
 @asynccontextmanager
 async def process(server: TemporalServer, namespace: str, task_queue: str) -> AsyncIterator[Process]:
-    """With what `worker.py` builds for the metrics."""
+    """A process with the metrics set up as in `worker.py`."""
     address = free_address()
     runtime = serve_metrics(address)
     client = await Client.connect(
@@ -84,7 +84,7 @@ async def process(server: TemporalServer, namespace: str, task_queue: str) -> As
         yield Process(address, client)
 
 
-async def test_every_worker_says_the_same_also_after_a_restart(
+async def test_all_workers_report_the_same_metrics_also_after_a_restart(
     server: TemporalServer, namespaces: Iterator[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(collector, "REPLACEMENTS_SECONDS", 0.5)
@@ -131,17 +131,17 @@ def by_step(metrics: dict[str, float], name: str) -> dict[str, float]:
     return {found[1]: value for each, value in metrics.items() if (found := series.match(each))}
 
 
-async def until_told(client: Client, script: Script, gauge: Gauge, value: str) -> Reading:
-    """The metrics of its replacements, as soon as this one is no longer 0."""
+async def until_nonzero(client: Client, script: Script, gauge: Gauge, value: str) -> Reading:
+    """Wait until this gauge is no longer 0, and return the metrics of the replacements."""
     async with asyncio.timeout(120):
         while True:
-            reading = await Replacements(client, script.queue).read()
+            reading = await ReplacementMetrics(client, script.queue).read()
             if reading[gauge].get(value):
                 return reading
             await asyncio.sleep(0.1)
 
 
-async def test_a_running_and_a_held_replacement_have_their_times_up_to_now(
+async def test_durations_of_running_and_held_replacements_count_up_to_now(
     server: TemporalServer, namespaces: Iterator[str]
 ) -> None:
     client = await Client.connect(
@@ -165,7 +165,7 @@ async def test_a_running_and_a_held_replacement_have_their_times_up_to_now(
             task_queue=script.queue,
         )
         await script.begun["evict_failed_pod"].wait()
-        running = await until_told(client, script, WITHOUT_BUDGET, "running")
+        running = await until_nonzero(client, script, WITHOUT_BUDGET, "running")
         assert 3600 < running[WITHOUT_BUDGET]["running"] < 3600 + elapsed()
         assert 0 < running[WITHOUT_FAULT_TOLERANCE]["running"] < elapsed()
         assert not running[WAITING]
@@ -173,9 +173,9 @@ async def test_a_running_and_a_held_replacement_have_their_times_up_to_now(
         before = elapsed()
         script.release("evict_failed_pod")
         await script.begun["stand_guard"].wait()
-        held = await until_told(client, script, WAITING, "resolve")
+        held = await until_nonzero(client, script, WAITING, "resolve")
         assert 0 < held[WAITING]["resolve"] < elapsed() - before
-        assert held[WITHOUT_BUDGET]["running"] == 0, "it has its budget again while it waits"
+        assert held[WITHOUT_BUDGET]["running"] == 0, "the PodDisruptionBudget exists again during the hold"
         longer = held[WITHOUT_FAULT_TOLERANCE]["running"]
         assert running[WITHOUT_FAULT_TOLERANCE]["running"] < longer < elapsed()
         await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
@@ -183,7 +183,7 @@ async def test_a_running_and_a_held_replacement_have_their_times_up_to_now(
             await run.result()
 
 
-def test_an_address_that_is_taken_is_named() -> None:
+def test_metrics_address_in_use_is_reported() -> None:
     with reserve_port() as reserved:
         reserved.listen()
         address = f"{LOOPBACK}:{reserved.getsockname()[1]}"

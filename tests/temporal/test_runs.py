@@ -1,4 +1,4 @@
-"""Whether the run that holds a record lives: real answers of a real server to every case that was thought of."""
+"""Whether the run that holds a record is alive, in each known case, against a real Temporal server."""
 
 import asyncio
 import uuid
@@ -20,12 +20,12 @@ Run = WorkflowHandle[Waiting, None]
 
 
 async def reset(temporal: Temporal, run: Run) -> Run:
-    """As `temporal workflow reset` does it, to the first task."""
+    """Reset the run to its first workflow task, as `temporal workflow reset` does."""
     again = await reset_to(temporal.client, run.id, FIRST_TASK, run_id=str(run.run_id))
     return temporal.client.get_workflow_handle_for(Waiting.run, run.id, run_id=again)
 
 
-async def test_a_run_lives_until_it_is_closed(temporal: Temporal) -> None:
+async def test_run_is_running_until_it_is_closed(temporal: Temporal) -> None:
     run = await temporal.start()
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.RUNNING
     await run.signal(Waiting.end)
@@ -33,14 +33,14 @@ async def test_a_run_lives_until_it_is_closed(temporal: Temporal) -> None:
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.CLOSED
 
 
-async def test_one_that_was_terminated_is_closed(temporal: Temporal) -> None:
+async def test_terminated_run_is_closed(temporal: Temporal) -> None:
     run = await temporal.start()
     await run.terminate("by mistake")
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.CLOSED
 
 
-async def test_one_that_was_reset_lives_on(temporal: Temporal) -> None:
-    """Its record still names the run that the reset has ended."""
+async def test_run_that_was_reset_is_still_running(temporal: Temporal) -> None:
+    """The record still names the run that the reset has terminated."""
     run = await temporal.start()
     second = await reset(temporal, run)
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.RUNNING
@@ -50,7 +50,7 @@ async def test_one_that_was_reset_lives_on(temporal: Temporal) -> None:
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.RUNNING
 
 
-async def test_one_that_was_reset_after_its_end_lives_again(temporal: Temporal) -> None:
+async def test_run_that_was_reset_after_its_end_is_running_again(temporal: Temporal) -> None:
     run = await temporal.start()
     await run.terminate()
     await reset(temporal, run)
@@ -66,7 +66,7 @@ async def test_a_newer_run_of_the_same_id_takes_the_record_over_itself(temporal:
     assert await temporal.runs.state_of(temporal.record(first)) is Chain.CLOSED
 
 
-async def test_only_an_end_that_the_run_could_not_tell_is_told_for_it(temporal: Temporal) -> None:
+async def test_end_is_returned_only_if_the_run_could_not_record_it(temporal: Temporal) -> None:
     run = await temporal.start()
     assert await temporal.runs.untold_end(run.id, str(run.run_id)) is None
     await run.terminate()
@@ -83,14 +83,16 @@ async def test_only_an_end_that_the_run_could_not_tell_is_told_for_it(temporal: 
     assert await temporal.runs.untold_end(run.id, str(uuid.uuid4())) is None
 
 
-async def test_who_started_a_run_is_known_by_the_name_of_the_client(temporal: Temporal) -> None:
+async def test_requester_is_the_identity_of_the_client(temporal: Temporal) -> None:
     run = await temporal.start()
     assert await temporal.runs.requested_by(run.id, str(run.run_id)) == temporal.client.identity
     assert await temporal.runs.requested_by(run.id, str(uuid.uuid4())) == ""
     await run.terminate()
 
 
-async def test_whoever_started_those_of_a_whole_node_started_each(temporal: Temporal) -> None:
+async def test_requester_of_a_child_replacement_is_the_client_that_started_the_parent(
+    temporal: Temporal,
+) -> None:
     node = await temporal.client.start_workflow(WaitingNode.run, id="whole-node", task_queue=QUEUE)
 
     async def who_asked() -> str:
@@ -106,8 +108,8 @@ async def test_whoever_started_those_of_a_whole_node_started_each(temporal: Temp
     await node.terminate()
 
 
-async def test_a_restoration_tells_the_end_of_the_run_whose_record_it_takes(temporal: Temporal) -> None:
-    """While it is at work nobody knows yet whose that is; one that was ended itself tells nothing any more."""
+async def test_janitor_records_the_end_of_the_run_whose_record_it_takes_over(temporal: Temporal) -> None:
+    """While the janitor runs, that run is not known yet; a terminated janitor records nothing any more."""
 
     async def restoring() -> WorkflowHandle[Restoring, RestoreResult]:
         return await temporal.client.start_workflow(
@@ -127,8 +129,8 @@ async def test_a_restoration_tells_the_end_of_the_run_whose_record_it_takes(temp
     assert not await is_restored("another")
 
 
-async def test_what_is_not_found_is_unknown(temporal: Temporal) -> None:
-    """It may have been deleted, or past its retention; and a store that was lost knows nothing of what still runs."""
+async def test_state_of_a_run_that_is_not_found_is_unknown(temporal: Temporal) -> None:
+    """The run may be deleted or past its retention, or Temporal may have lost its database while steps still run."""
     run = await temporal.start()
     for changes in (
         {"workflow_id": "replace-etcd.another"},
@@ -144,10 +146,10 @@ async def test_what_is_not_found_is_unknown(temporal: Temporal) -> None:
     assert await temporal.runs.state_of(temporal.record(run, first_run_id=nobody)) is Chain.UNKNOWN
 
 
-async def test_another_temporal_is_never_asked(
+async def test_record_of_another_temporal_cluster_is_not_looked_up(
     temporal: Temporal, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """The same workflow id runs here; the record's run is on the other one, of which this one knows nothing."""
+    """The same workflow id is running in this Temporal cluster, but the record's run is in the other cluster."""
     run = await temporal.start()
     await run.terminate()
     async with running_temporal(tmp_path_factory.mktemp("elsewhere")) as server:
@@ -161,7 +163,7 @@ async def test_another_temporal_is_never_asked(
         )
 
 
-async def test_where_the_server_is_gone_nothing_is_known(tmp_path_factory: pytest.TempPathFactory) -> None:
+async def test_state_is_unknown_while_the_server_is_down(tmp_path_factory: pytest.TempPathFactory) -> None:
     async with running_temporal(tmp_path_factory.mktemp("temporal")) as server:
         client = await Client.connect(server.address)
         temporal = Temporal(client, await cluster_id(client))
@@ -171,13 +173,13 @@ async def test_where_the_server_is_gone_nothing_is_known(tmp_path_factory: pytes
     assert await temporal.runs.is_restored("user-cluster-1", str(run.run_id))
 
 
-async def test_a_cancel_reaches_the_run_that_is_named_and_no_other(temporal: Temporal) -> None:
+async def test_cancel_affects_only_the_named_run(temporal: Temporal) -> None:
     first = await temporal.start()
     await first.terminate()
     second = await temporal.start()
     await temporal.runs.cancel(
         first.id, str(first.run_id)
-    )  # it has ended: nothing happens to its successor either
+    )  # the run has ended, and its successor is not cancelled
     asked = [
         event async for event in second.fetch_history_events() if "CANCEL" in EventType.Name(event.event_type)
     ]

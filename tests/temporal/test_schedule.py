@@ -1,4 +1,4 @@
-"""The Schedule of the janitor: there once, as the settings say, whoever starts and however many at once."""
+"""The janitor's Schedule exists once and matches the settings, however many workers start at the same time."""
 
 import asyncio
 from datetime import timedelta
@@ -28,11 +28,11 @@ QUEUE = "replace-etcd"
 
 @workflow.defn(name=WORKFLOW_TYPE)
 class Sweeping:
-    """Stands for the janitor."""
+    """A stand-in for the janitor."""
 
     @workflow.run
     async def run(self, submitted: Any = None) -> bool:
-        """Tell whether it was started without an input, as for a sweep."""
+        """Return whether the workflow was started without an input, as a sweep is."""
         return submitted is None
 
 
@@ -50,12 +50,12 @@ async def is_there(temporal: Temporal) -> bool:
     return True
 
 
-async def test_it_starts_sweeps(temporal: Temporal) -> None:
+async def test_schedule_starts_sweeps(temporal: Temporal) -> None:
     runner = UnsandboxedWorkflowRunner()
     async with Worker(temporal.client, task_queue=QUEUE, workflows=[Sweeping], workflow_runner=runner):
         assert await ensure_schedule(temporal.client, QUEUE, 1) is None
         async with asyncio.timeout(180):
-            while not (recent := (await described(temporal)).info.recent_actions):  # noqa: ASYNC110 - only the server tells
+            while not (recent := (await described(temporal)).info.recent_actions):  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.1)
             started = recent[0].action
             assert isinstance(started, ScheduleActionExecutionStartWorkflow)
@@ -64,7 +64,7 @@ async def test_it_starts_sweeps(temporal: Temporal) -> None:
     assert (await handle.describe()).status is WorkflowExecutionStatus.COMPLETED
 
 
-async def test_it_skips_overlaps_and_does_not_catch_up(temporal: Temporal) -> None:
+async def test_schedule_skips_overlaps_and_does_not_catch_up(temporal: Temporal) -> None:
     assert await ensure_schedule(temporal.client, QUEUE, 60) is None
     found = (await described(temporal)).schedule
     assert isinstance(found.action, ScheduleActionStartWorkflow)
@@ -74,7 +74,7 @@ async def test_it_skips_overlaps_and_does_not_catch_up(temporal: Temporal) -> No
     assert found.policy.catchup_window == timedelta(seconds=10)
 
 
-async def test_workers_that_start_at_once_agree(temporal: Temporal) -> None:
+async def test_concurrent_workers_write_the_same_schedule(temporal: Temporal) -> None:
     at_once = (ensure_schedule(temporal.client, QUEUE, 60) for _ in range(8))
     assert await asyncio.gather(*at_once) == [None] * 8
 
@@ -89,14 +89,14 @@ async def test_a_new_interval_is_written_and_a_pause_is_kept(temporal: Temporal)
     assert found.state.note == "maintenance"
 
 
-async def test_zero_means_none(temporal: Temporal) -> None:
+async def test_interval_of_zero_deletes_the_schedule(temporal: Temporal) -> None:
     assert await ensure_schedule(temporal.client, QUEUE, 0) is None
     await ensure_schedule(temporal.client, QUEUE, 60)
     assert await ensure_schedule(temporal.client, QUEUE, 0) is None
     assert not await is_there(temporal)
 
 
-async def test_the_schedule_of_another_admin_cluster_is_left(temporal: Temporal) -> None:
+async def test_schedule_of_another_admin_cluster_is_not_changed(temporal: Temporal) -> None:
     await ensure_schedule(temporal.client, "another-queue", 60)
     problem = await ensure_schedule(temporal.client, QUEUE, 60)
     assert problem is not None
@@ -105,8 +105,10 @@ async def test_the_schedule_of_another_admin_cluster_is_left(temporal: Temporal)
     assert await is_there(temporal)
 
 
-async def test_who_may_not_write_it_is_told_so(temporal: Temporal, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The dev server has no rights to withhold: the refusal is the one that a server with them gives."""
+async def test_missing_permission_to_write_the_schedule_is_reported(
+    temporal: Temporal, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The dev server has no authorization, so the test injects the error of a server that has."""
 
     async def refuse(*_: object, **__: object) -> None:
         raise RPCError("Request unauthorized.", RPCStatusCode.PERMISSION_DENIED, b"")
@@ -117,10 +119,10 @@ async def test_who_may_not_write_it_is_told_so(temporal: Temporal, monkeypatch: 
     assert "Request unauthorized." in problem
 
 
-async def test_a_server_that_has_just_started_gets_it_later(
+async def test_schedule_is_written_later_if_the_server_has_just_started(
     temporal: Temporal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its frontend answers before its other services have found each other."""
+    """The server's frontend answers before its other services have found each other."""
     create, refusals = temporal.client.workflow_service.create_schedule, iter(range(2))
 
     async def serve_later(*request: Any, **options: Any) -> Any:

@@ -24,7 +24,7 @@ async def nothing() -> None:
 
 @workflow.defn(name=replacements.WORKFLOW)
 class LongTexts:
-    """Stands for a replacement: it names people and reasons in its summaries."""
+    """A stand-in for a replacement, with names and reasons in its summaries."""
 
     @workflow.run
     async def run(self, _request: dict[str, object]) -> None:
@@ -34,14 +34,14 @@ class LongTexts:
 
 
 @pytest.mark.parametrize("text", ["x" * 1000, '"' * 1000, "漢" * 1000, "👩‍🚒" * 1000, "short"])
-def test_a_text_keeps_its_beginning(text: str) -> None:
+def test_shortened_text_keeps_its_beginning(text: str) -> None:
     short = shorten(text, SUMMARY)
     assert len(json.dumps(short, ensure_ascii=False).encode()) <= SUMMARY
     assert text.startswith(short.removesuffix("…"))
     assert (short == text) == (text == "short")
 
 
-async def test_whatever_starts_something_its_texts_fit(temporal: Temporal) -> None:
+async def test_texts_of_workflows_and_activities_fit_the_limits(temporal: Temporal) -> None:
     config = temporal.client.config()
     client = Client(**config | {"interceptors": [TextLimits()]})
     request = ReplacementRequest(

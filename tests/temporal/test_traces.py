@@ -20,7 +20,7 @@ from tests.support.scripted_worker import playing
 
 
 class Collector(HTTPServer):
-    """Takes traces as an OpenTelemetry collector does."""
+    """Receives traces as an OpenTelemetry collector does."""
 
     def __init__(self) -> None:
         super().__init__((LOOPBACK, 0), _Request)

@@ -1,1 +1,1 @@
-"""Temporal's Web UI as people see it."""
+"""Temporal's Web UI, tested in a browser."""

@@ -1,4 +1,4 @@
-"""Pictures of the Web UI for the documents, from a replacement on a lab: `make screenshots` writes docs/images/."""
+"""Takes the screenshots of the Web UI in docs/images/ from a replacement in a lab; run by `make screenshots`."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ ASKED = {
     "incident": "INC-77",
     "require_approval": True,
 }
-# The user's words first, then the plan: the window is as high as both.
+# The window is tall enough for the request and, below it, the plan.
 TALL = 1250
 
 
 async def take() -> None:
-    """Destroy a member, start its replacement from the form, approve it, and take a picture at each stop."""
+    """Destroy a member, start its replacement from the form, approve it, and take a screenshot at each stage."""
     narrator = Narrator(Console(highlight=False))
     async with (
         running_system(LabOptions(), "replace-etcd", narrator) as system,

@@ -1,4 +1,4 @@
-"""The Web UI shows what is encrypted to whoever the API's codec server knows, and to nobody else."""
+"""The Web UI shows decrypted payloads only to a browser that is signed in to the API's codec server."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["client", "user_cluster"]
 
 
 @pytest.mark.needs("time", "chromium")
-async def test_it_decrypts_for_a_browser_that_has_signed_in(server, client, user_cluster, tmp_path):
+async def test_web_ui_decrypts_for_a_signed_in_browser(server, client, user_cluster, tmp_path):
     """As docs/api.md says: a page of the API is opened first, and the browser keeps the password."""
     (tmp_path / "keys").write_text(line("one"))
     secret, token = tokens.new_token("operator", ["read", "decrypt"])

@@ -29,14 +29,19 @@ DRAINED = [
 
 @pytest.mark.needs("minutes")
 @pytest.mark.needs("chromium")
-async def test_from_the_start_form_to_the_end(server: TemporalServer, client: Client, script: Script) -> None:
+async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
+    server: TemporalServer, client: Client, script: Script
+) -> None:
     found = re.search(r"--input '(\{.*\"failed_replica\".*\})'", GUIDE)
     assert found is not None
     asked = json.loads(found[1]) | {"require_approval": True}
     script.queue = "replace-etcd"  # as the form of the docs says
     plan = PLAN.model_copy(update={"drained": DRAINED, "actions": ["cordon node node-2"]})
     script.answers["preflight"] = PreflightResult(plan=plan)
-    async with working(client, script), web_ui(server.ui, height=3000) as ui:  # only rows in sight are drawn
+    async with (
+        working(client, script),
+        web_ui(server.ui, height=3000) as ui,
+    ):  # only visible rows are rendered
         await ui.fill_in_the_start_form(ID, json.dumps(asked))
         await ui.start()
         await ui.timeline(ID, "preflight for kube-etcd-1 of user-cluster-1", "waits for: approve or decline")

@@ -1,4 +1,4 @@
-"""Temporal's Web UI in the system's Chromium: the three pages that people of this project use."""
+"""Drives the three pages of Temporal's Web UI that operators use, in the system's Chromium."""
 
 from __future__ import annotations
 
@@ -10,42 +10,42 @@ from pathlib import Path
 from playwright.async_api import Page, async_playwright, expect
 
 WITHIN_MS = 60_000
-# Chromium asks several hosts of its vendor's for updates and the like, and the Web UI one of Temporal's for news.
+# Chromium contacts its vendor's hosts for updates, and the Web UI contacts a host of Temporal for news.
 NO_OTHER_HOST = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 FORM = "start-workflow?workflowId={}&taskQueue=replace-etcd&workflowType=ReplaceEtcdReplica"
 
 
 class WebUi:
-    """One window."""
+    """One browser window with the Web UI."""
 
     def __init__(self, page: Page, address: str) -> None:
         self.page = page
         self._workflows = f"{address}/namespaces/default/workflows"
 
     async def fill_in_the_start_form(self, workflow_id: str, data: str) -> None:
-        """As docs/start.md says: three fields by the address, the JSON typed into *Data*."""
+        """Fill in the form as docs/start.md says: three fields through the URL, and the JSON typed into *Data*."""
         await self._open(FORM.format(workflow_id))
         await expect(self.page.get_by_text("Task Queue is Active")).to_be_visible()
         field = self.page.locator(".cm-content").first
         await field.click()
         await self.page.keyboard.press("Control+A")
         await self.page.keyboard.insert_text(data)
-        # Whoever leaves the field has the JSON indented, and the button moves away from under the first click.
+        # Leaving the field indents the JSON, which moves the button away from under the first click.
         await self.page.get_by_role("heading", name="Start Workflow").click()
         await expect(field.locator(".cm-line").nth(1)).to_be_visible()
 
     async def start(self) -> None:
-        """Press the button."""
+        """Press the button that starts the workflow."""
         await self.page.get_by_test_id("start-workflow-button").last.click()
         await self._see("Workflow started successfully")
 
     async def timeline(self, workflow_id: str, *texts: str) -> None:
-        """The page on which a workflow opens, once these words are on it."""
+        """Open the workflow's first page, and wait until it shows these words."""
         await self._open(workflow_id)
         await self._see(*texts)
 
     async def details(self, workflow_id: str, *texts: str) -> None:
-        """The tab User Metadata, once these words are on it."""
+        """Open the tab User Metadata, and wait until it shows these words."""
         await self._open(workflow_id)
         await self.page.get_by_text("User Metadata").first.click()
         markdown = self.page.frame_locator(
@@ -55,7 +55,7 @@ class WebUi:
             await expect(markdown.get_by_text(text).first).to_be_visible()
 
     async def picture(self, path: Path) -> None:
-        """What the window shows."""
+        """Take a screenshot of the window."""
         await self.page.screenshot(path=path)
 
     async def _open(self, path: str) -> None:
@@ -68,7 +68,7 @@ class WebUi:
 
 @asynccontextmanager
 async def web_ui(address: str, *, height: int = 900) -> AsyncIterator[WebUi]:
-    """A window of a browser that ends with the block."""
+    """Open a browser window that is closed at the end of the block."""
     expect.set_options(timeout=WITHIN_MS)
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(

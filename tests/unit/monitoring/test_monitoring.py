@@ -1,4 +1,4 @@
-"""The metrics' arithmetic, and what is built on them: alert rules, dashboard, page."""
+"""The computation of the metrics, and the alert rules, the dashboard and the documentation that use them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ GAUGES = [each for module in (figures, etcd_clusters, collector) for each in var
         ((R, R, U), "unknown"),
     ],
 )
-def test_an_etcd_counts_by_what_it_can_still_bear(health: tuple[Health, ...], state: str) -> None:
+def test_etcd_state_depends_on_its_remaining_fault_tolerance(health: tuple[Health, ...], state: str) -> None:
     members = [SurveyedMember(pod=f"etcd-{number}", health=each) for number, each in enumerate(health)]
     etcd = SurveyedEtcd(namespace="a", name="etcd", members=members, replacement=Replacement.UNCLEAR)
     assert etcd_clusters.state(etcd) == state
@@ -50,7 +50,7 @@ def ended(user_cluster: str, days_ago: float, outcome: Outcome) -> figures.Run:
     return figures.Run(user_cluster, end - timedelta(minutes=1), end, outcome=outcome)
 
 
-def test_what_ended_half_way_counts_until_the_next_one() -> None:
+def test_unfinished_replacement_counts_until_the_next_replacement() -> None:
     runs = [ended("a", 3, Outcome.LEFT_INCOMPLETE), ended("b", 2, Outcome.INTERRUPTED)]
     assert figures.figures(runs, [], NOW)[figures.UNFINISHED] == {"": 2}
     runs += [ended("a", 0.5, Outcome.REPLACED), figures.Run("b", NOW)]
@@ -73,7 +73,7 @@ def test_an_alert_names_a_command_that_exists(alert: dict[str, Any]) -> None:
     program, name, *options = shlex.split(alert["annotations"]["command"])
     assert program == "replace-etcd"
     command = typer.main.get_command(app).commands[name]  # type: ignore[attr-defined]
-    command.make_context(name, options)  # refuses an option that it has not
+    command.make_context(name, options)  # raises for an option that the command does not have
 
 
 def promtool(*words: str | Path) -> None:
@@ -93,7 +93,7 @@ def test_the_rules_fire_when_they_should(tmp_path: Path) -> None:
 
 @pytest.mark.needs("promtool")
 def test_prometheus_understands_the_dashboard(tmp_path: Path) -> None:
-    """Its queries, as rules: promtool checks nothing else."""
+    """The dashboard's queries are checked as rules, because promtool checks only rules."""
     queries = [query.replace("$__range", "1d") for query in panel_queries()]
     rules = [{"record": f"panel:{number}", "expr": query} for number, query in enumerate(queries)]
     file = tmp_path / "rules.yaml"

@@ -1,4 +1,4 @@
-"""Names in Temporal of several admin clusters: without a name they are as they always were."""
+"""Workflow ids and task queues of named admin clusters; those of an unnamed admin cluster have no prefix."""
 
 import pytest
 from pydantic import ValidationError
@@ -13,7 +13,7 @@ from replace_etcd.temporal.service import schedule_id
 ONE = ReplacementRequest(user_cluster="one")
 
 
-def test_a_name_changes_the_task_queue_and_each_id() -> None:
+def test_admin_cluster_name_changes_the_task_queue_and_each_id() -> None:
     assert Settings().task_queue == "replace-etcd"
     assert Settings(admin_cluster="berlin").task_queue == "replace-etcd.berlin"
     assert Settings(admin_cluster="berlin", task_queue="mine").task_queue == "mine"
@@ -25,7 +25,7 @@ def test_a_name_changes_the_task_queue_and_each_id() -> None:
     )
 
 
-def test_what_is_shown_for_the_command_line_names_the_same_run_in_every_shell() -> None:
+def test_displayed_name_identifies_the_same_run_in_every_shell() -> None:
     for admin_cluster in ("", "berlin"):
         wanted = replacements.workflow_id(ONE, admin_cluster)
         assert replacements.workflow_id_of(user_cluster_of(wanted), admin_cluster) == wanted
@@ -50,6 +50,8 @@ def test_a_name_that_would_be_ambiguous_is_refused(name: str) -> None:
         ("by-hand", ["", "berlin", "paris"]),
     ],
 )
-def test_a_janitor_completes_the_audit_of_its_own(workflow_id: str, owners: list[str]) -> None:
+def test_janitor_completes_the_audit_only_for_its_own_admin_cluster(
+    workflow_id: str, owners: list[str]
+) -> None:
     all_of_them = ("", "berlin", "paris")
     assert [each for each in all_of_them if not is_of_another(each, workflow_id, "one")] == owners

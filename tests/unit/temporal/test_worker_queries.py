@@ -1,4 +1,4 @@
-"""Readers that ask a worker the same at the same time share one run."""
+"""Callers that send a worker the same query at the same time share one run."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from replace_etcd.models.survey import Survey, SurveyRequest
 from replace_etcd.temporal.worker_queries import ask_worker
 
 
-async def test_the_same_question_has_the_same_run() -> None:
+async def test_same_query_uses_the_same_run() -> None:
     started: list[str] = []
 
     class Recorder:
