@@ -139,7 +139,10 @@ async def start(
     wanted_id: str | None = None,
     memo: Mapping[str, Any] | None = None,
 ) -> Handle:
-    """Start a replacement or a plan; raises `AlreadyRuns` if a replacement is running for this user cluster."""
+    """Start a replacement or a plan.
+
+    Raises `AlreadyRuns` if a replacement is running for this user cluster.
+    """
     wanted = wanted_id or workflow_id(request)
     try:
         started = await client.start_workflow(
@@ -281,8 +284,8 @@ async def _failure_text(described: WorkflowExecutionDescription, failure: Failur
 async def answer(run: Handle, update: str, argument: Input, *, within: timedelta) -> None:
     """Send an update (`approve`, `decline`, `resolve`, `abort`, `confirm_node_down`).
 
-    Raises `NotTaken` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker accepts the
-    update in time; a worker may still accept it later.
+    Raises `NotTaken` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker
+    accepts the update in time; a worker may still accept it later.
     """
     seconds = within.total_seconds()
     try:

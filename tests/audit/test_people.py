@@ -110,7 +110,7 @@ def test_year_has_days_outcomes_and_repeated_replacements(store: AuditStore) -> 
     page = year_page(year)
     assert 'href="/replacements?since=2025-12-31&amp;until=2026-01-01"' in page
     assert "kube-etcd-1 of user-cluster-1: 2 times" in page
-    assert "0 in all" in year_page(sum_up(2024, []))
+    assert "0 in total" in year_page(sum_up(2024, []))
 
 
 def test_the_filters_stay_in_the_form() -> None:
