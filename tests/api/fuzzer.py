@@ -45,7 +45,7 @@ class Fuzzer:
         self.tried: set[tuple[str, GenerationMode]] = set()
 
     def run(self) -> None:
-        """Send valid and invalid requests to one operation."""
+        """Send valid and invalid requests to each operation."""
         share = SECONDS / len(self.operations) / len(MODES)
         with asgi.get_client(cast(Any, self._app)) as session:
             for operation in self.operations:

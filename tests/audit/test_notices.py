@@ -134,11 +134,12 @@ async def test_each_receiver_gets_its_own_format(receiver: Receiver) -> None:
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"), [({"requested_by": "ann"}, "ann"), ({}, CLIENT), ({"run_id": "old"}, "not recorded")]
+    ("fields", "expected"),
+    [({"requested_by": "ann"}, "ann"), ({}, CLIENT), ({"run_id": "old"}, "not recorded")],
 )
-async def test_notice_names_the_requester(receiver: Receiver, fields: dict[str, str], sent: str) -> None:
+async def test_notice_names_the_requester(receiver: Receiver, fields: dict[str, str], expected: str) -> None:
     await send(Receivers.of(settings(receiver)), notice().model_copy(update=fields))
-    assert receiver.bodies("/webhook")[0]["requested_by"] == sent
+    assert receiver.bodies("/webhook")[0]["requested_by"] == expected
 
 
 async def test_successful_outcome_resolves_the_alert(receiver: Receiver) -> None:
