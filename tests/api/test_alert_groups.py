@@ -120,7 +120,7 @@ async def test_group_of_any_size_is_accepted(
     lost = [alert("KubePodNotReady", f"{user_cluster}-{n}", pod="kube-etcd-1") for n in range(10)]
     others = [alert("KubePodNotReady", user_cluster, pod=f"web-{n}") for n in range(2000)]
     with monkeypatch.context() as hurried:
-        hurried.setattr(alertmanager, "PART_OF_THE_TIME", 0)
+        hurried.setattr(alertmanager, "TIME_LIMIT_FRACTION", 0)
         answer = await api.post(ALERTS, group(*lost, *others), "monitoring")
     assert (answer.status_code, answer.headers["retry-after"]) == (503, "5")
     assert "0 of 10 user clusters" in answer.json()["detail"]
@@ -157,7 +157,7 @@ async def test_more_user_clusters_than_can_be_handled_are_refused_at_once(
     api: Api, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No retry could finish such a notification, so the status is not a 5xx."""
-    monkeypatch.setattr(alertmanager, "MOST_USER_CLUSTERS", 2)
+    monkeypatch.setattr(alertmanager, "MAX_USER_CLUSTERS", 2)
     alerts = [alert("etcdMembersDown", f"{user_cluster}-{n}") for n in range(3)]
     answer = await api.post(ALERTS, group(*alerts), "monitoring")
     assert (answer.status_code, answer.json()["type"]) == (413, "urn:replace-etcd:too-large")
