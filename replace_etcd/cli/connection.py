@@ -1,19 +1,32 @@
-"""The connection to Temporal, and the worker's settings, as the environment has them; errors are one sentence."""
+"""The commands' connection to Temporal: settings, requests to a worker, and retries during an outage.
+
+Each expected error becomes a `CliError`, so that the user sees a message and not a traceback.
+"""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import asyncio
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import TypeVar
 
 from pydantic import ValidationError
 from temporalio.client import Client, WorkflowExecutionDescription
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.cli.exits import CliError, Exit, print_message
+from replace_etcd.models import Input, Message
 from replace_etcd.settings import Settings
-from replace_etcd.temporal import replacements, service
+from replace_etcd.temporal import replacements, service, worker_queries
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
+from replace_etcd.temporal.outages import PASSING
+
+T = TypeVar("T")
+M = TypeVar("M", bound=Message)
+MAX_OUTAGE_SECONDS = 60.0
+RETRY_SECONDS = 1.0
 
 
 def settings() -> Settings:
@@ -80,3 +93,70 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
     elif not await replacements.waits_have_worker(client, task_queue):
         print_message(replacements.no_worker_for_waits(task_queue))
     return polls
+
+
+async def ask_any_worker(
+    workflow_type: str, request: Input, result: type[M], *, id_prefix: str, summary: str
+) -> tuple[str, M]:
+    """Return the task queue and the result; `CliError` if no worker polls."""
+    task_queue = settings().task_queue
+    async with connect() as client:
+        if not await replacements.has_worker(client, task_queue):
+            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
+        return task_queue, await ask_worker(
+            client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
+        )
+
+
+async def ask_worker(
+    client: Client,
+    task_queue: str,
+    workflow_type: str,
+    request: Input,
+    result: type[M],
+    *,
+    id_prefix: str,
+    summary: str,
+) -> M:
+    """Return its result; `CliError` if it fails, or does not end in time."""
+    try:
+        return await worker_queries.ask_worker(
+            client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
+        )
+    except worker_queries.NoAnswer as error:
+        raise CliError(str(error), Exit.FAILED) from None
+
+
+async def retry_during_outage(
+    run: replacements.Handle, call: Callable[[], Awaitable[T]], say: Callable[[str], None] = print_message
+) -> T:
+    """Ask Temporal about a run, and again after a short outage; after a long one `CliError` names the way back."""
+    while True:
+        try:
+            return await call()
+        except RPCError as error:
+            if error.status not in PASSING:
+                raise
+            await _wait_for_temporal(run, error, say)
+
+
+async def _wait_for_temporal(run: replacements.Handle, error: RPCError, say: Callable[[str], None]) -> None:
+    deadline, reported = time.monotonic() + MAX_OUTAGE_SECONDS, False
+    while time.monotonic() < deadline:
+        await asyncio.sleep(RETRY_SECONDS)
+        try:
+            await run.describe(rpc_timeout=replacements.QUERY_TIMEOUT)
+        except RPCError as again:
+            error = again
+        else:
+            if reported:
+                say("Temporal answers again")
+            return
+        if not reported:
+            say(f"Temporal does not answer: {error.message}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
+            reported = True
+    raise CliError(
+        f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {error.message}\n"
+        f"{run.id} continues without this command; follow it with:\n  replace-etcd watch {user_cluster_of(run.id)}",
+        Exit.FAILED,
+    )

@@ -1,15 +1,26 @@
-"""Exit codes and error messages.
+"""How a command ends: exit codes, error messages, and cleaning up after a signal.
 
-The codes are those of docs/contract.md, Outcomes.
+The exit codes are documented in docs/contract.md, Outcomes.
 """
 
 from __future__ import annotations
 
+import asyncio
+import functools
+import os
+import signal
+from collections.abc import Callable, Coroutine
 from enum import IntEnum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+import typer
+from rich.console import Console
 
 if TYPE_CHECKING:
     from replace_etcd.temporal.replacements import Ending
+
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+AsyncBody = Callable[..., Coroutine[Any, Any, int]]
 
 
 class Exit(IntEnum):
@@ -54,6 +65,58 @@ class CliError(Exception):
 
 def print_message(message: str) -> None:
     """Print it on standard error, so that standard output has nothing but the result."""
-    from rich.console import Console  # noqa: PLC0415 - loaded when it runs
-
     Console(stderr=True, soft_wrap=True, highlight=False).print(f"replace-etcd: {message}", markup=False)
+
+
+def async_command(on_interrupt: str = "interrupted") -> Callable[[AsyncBody], Callable[..., None]]:
+    """Turn an async function that returns an exit code into a function that Typer can call; see `run_command`."""
+
+    def decorate(body: AsyncBody) -> Callable[..., None]:
+        @functools.wraps(body)
+        def command(**options: Any) -> None:
+            run_command(body(**options), on_interrupt=on_interrupt)
+
+        return command
+
+    return decorate
+
+
+def run_command(command: Coroutine[Any, Any, int], *, on_interrupt: str = "interrupted") -> None:
+    """Run the coroutine of a command, and exit with the code that it returns.
+
+    The first Ctrl-C, SIGTERM or SIGHUP prints `on_interrupt` and cancels the coroutine, whose `finally` blocks then
+    clean up. A second signal does not interrupt that cleanup. A third signal exits immediately, and the kernel kills
+    the child processes.
+    """
+    try:
+        code = asyncio.run(_run_until_signal(command, on_interrupt))
+    except CliError as error:
+        print_message(str(error))
+        code = error.code
+    except KeyboardInterrupt:  # a Ctrl-C before the signal handlers were installed
+        code = 128 + signal.SIGINT
+    raise typer.Exit(code)
+
+
+async def _run_until_signal(command: Coroutine[Any, Any, int], on_interrupt: str) -> int:
+    task = asyncio.ensure_future(command)
+    received: list[signal.Signals] = []
+
+    def handle(number: signal.Signals) -> None:
+        received.append(number)
+        if len(received) == 1:
+            print_message(on_interrupt)
+            task.cancel()
+        elif len(received) == 2:
+            print_message("still cleaning up; the next Ctrl-C exits at once and may leave temporary files")
+        else:
+            os._exit(128 + number)
+
+    for number in SIGNALS:
+        asyncio.get_running_loop().add_signal_handler(number, handle, number)
+    try:
+        return await task
+    except asyncio.CancelledError:
+        if not received:
+            raise
+        return 128 + received[0]

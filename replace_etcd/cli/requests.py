@@ -1,6 +1,7 @@
-"""Builds the input of the workflow from options and `--input`.
+"""Builds the input of a workflow from the options and `--input`.
 
-It is validated with the workflow's own model before anything is sent, so that a typing error starts no run.
+The input is validated with the workflow's own model before anything is sent, so that a typing error starts no run.
+An option whose value is None was not given: it is left out, so that `--input` or the workflow's default applies.
 """
 
 from __future__ import annotations
@@ -8,14 +9,32 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.options import login_name
+from replace_etcd.models import Input
+from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal.details import invalid_input
+
+I = TypeVar("I", bound=Input)  # noqa: E741
+SINGLE_MEMBER_OPTIONS = {
+    "user_cluster": "--user-cluster",
+    "stateful_set": "--stateful-set",
+    "failed_replica": "--replica",
+    "client_secret": "--client-secret",
+}
+
+
+def validated(model: type[I], fields: Mapping[str, object]) -> I:
+    """Build the model from the fields, or raise a `CliError` that names the invalid fields."""
+    try:
+        return model.model_validate(dict(fields))
+    except ValidationError as error:
+        raise CliError(invalid_input(error, model)) from None
 
 
 def read_input(text: str | None) -> dict[str, Any]:
@@ -36,19 +55,29 @@ def read_input(text: str | None) -> dict[str, Any]:
     return given
 
 
-def request_of(given: str | None, options: Mapping[str, Any]) -> ReplacementRequest:
-    """The request of `--input` and the options, by the user's login name if neither says who asks."""
-    fields = read_input(given)
+def request_of(input_text: str | None, options: Mapping[str, Any]) -> ReplacementRequest:
+    """The request to replace one member. `requested_by` defaults to the user's login name."""
+    fields = read_input(input_text)
     by = options.get("requested_by") or fields.get("requested_by") or login_name()
     return build_request(fields, {**options, "requested_by": by})
 
 
-def build_request(given: Mapping[str, Any], options: Mapping[str, Any]) -> ReplacementRequest:
-    """Combine both; an option that was set takes precedence."""
-    fields = {**given, **{name: value for name, value in options.items() if value is not None}}
+def build_request(input_fields: Mapping[str, Any], options: Mapping[str, Any]) -> ReplacementRequest:
+    """Combine the fields of `--input` with the options; an option that was given takes precedence."""
+    fields = {**input_fields, **_given(options)}
     if "user_cluster" not in fields:
         raise CliError("user_cluster is missing; set it with --user-cluster NAMESPACE or in --input")
-    try:
-        return ReplacementRequest.model_validate(fields)
-    except ValidationError as error:
-        raise CliError(invalid_input(error)) from None
+    return validated(ReplacementRequest, fields)
+
+
+def fleet_request_of(input_text: str | None, options: Mapping[str, Any]) -> FailedReplicasRequest:
+    """The request to replace all failed members; an option that was given takes precedence over `--input`."""
+    if conflicts := [flag for name, flag in SINGLE_MEMBER_OPTIONS.items() if options.get(name) is not None]:
+        raise CliError(f"{' and '.join(conflicts)} cannot be used with --all-failed")
+    fields = {"requested_by": login_name(), **read_input(input_text), **_given(options)}
+    fields.pop("require_approval", None)  # this workflow always waits for approval
+    return validated(FailedReplicasRequest, fields)
+
+
+def _given(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in options.items() if value is not None}

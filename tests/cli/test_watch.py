@@ -13,7 +13,7 @@ from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 
 from lab.temporal_server import TemporalServer
-from replace_etcd.cli import outage
+from replace_etcd.cli import connection as cli_connection
 from replace_etcd.cli.exits import CliError
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
@@ -129,12 +129,12 @@ async def test_a_new_worker_says_since_when_the_next_step_runs(
 async def test_after_a_long_outage_it_names_the_way_back(
     server: TemporalServer, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(outage, "LONGEST_SECONDS", 0.0)
+    monkeypatch.setattr(cli_connection, "MAX_OUTAGE_SECONDS", 0.0)
     away = ["DescribeWorkflowExecution"]
     async with guarded(server.address, refused=away, status=DEADLINE_EXCEEDED) as address:
         run = replacements.handle(await Client.connect(address), f"replace-etcd.{user_cluster}", None)
         with pytest.raises(CliError, match=r"deadline exceeded\nreplace-etcd\..* continues") as error:
-            await outage.outlast(run, run.describe)
+            await cli_connection.retry_during_outage(run, run.describe)
     assert str(error.value).endswith(f"\n  replace-etcd watch {user_cluster}")
     assert error.value.code == 1
 

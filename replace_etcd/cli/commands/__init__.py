@@ -1,1 +1,1 @@
-"""What each command does; a module here loads Temporal's client, the database, the API or the lab."""
+"""The commands, each with its options and its body. `app.py` imports a module only when its command is used."""

@@ -1,21 +1,22 @@
-"""`approve`, `decline`, `resolve`, `abort`, `confirm-node-down`: send an update to a running replacement."""
+"""`replace-etcd approve`, `decline`, `resolve`, `abort`, `confirm-node-down`: updates to a running replacement."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import timedelta
+from typing import Annotated, Literal
 
-from pydantic import ValidationError
+import typer
 from rich.console import Console
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import connection
-from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.cli import completion, connection, options, requests
+from replace_etcd.cli.exits import CliError, Exit, async_command
+from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.models import Input
 from replace_etcd.models.request import Approval, Resolution, SignedReason
-from replace_etcd.temporal import answer_commands as answers
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.details import invalid_input
+from replace_etcd.temporal.answer_commands import user_cluster_of
 
 ARGUMENTS: dict[str, type[Input]] = {
     "approve": Approval,
@@ -26,13 +27,86 @@ ARGUMENTS: dict[str, type[Input]] = {
 }
 TIMEOUT = timedelta(seconds=60)
 
+ChoiceName = Literal["retry", "abandon"]
+Name = Annotated[str, run_name(completion.running)]
+By = Annotated[Text, typer.Option("--by", help="Your name, for the audit.", show_default="your login name")]
+Reason = Annotated[str, typer.Option("--reason", help="Why, for the audit.", show_default=False)]
+
+
+@options.with_temporal_options
+@async_command()
+async def approve(
+    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="For the audit.")] = ""
+) -> int:
+    """Approve the plan of a replacement that waits for approval.
+
+    Everything is checked again first. If the cluster has changed since the
+    plan was made, the replacement is refused.
+    """
+    return await send_answer(name, "approve", {"approver": by or login_name(), "comment": comment})
+
+
+@options.with_temporal_options
+@async_command()
+async def decline(
+    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="Why, for the audit.")] = ""
+) -> int:
+    """End a replacement that waits for approval; nothing is changed."""
+    return await send_answer(name, "decline", {"approver": by or login_name(), "comment": comment})
+
+
+@options.with_temporal_options
+@async_command()
+async def resolve(
+    *,
+    choice: Annotated[
+        ChoiceName, typer.Argument(metavar="retry|abandon", help="What to do.", show_default=False)
+    ],
+    name: Name,
+    by: By = None,
+    reason: Reason = "",
+) -> int:
+    """Decide how a held replacement continues.
+
+    retry: check everything again and continue from the present state.
+    abandon: end it now, in a safe state; the next start continues from there.
+    """
+    return await send_answer(name, "resolve", {"choice": choice, "by": by or login_name(), "reason": reason})
+
+
+@options.with_temporal_options
+@async_command()
+async def abort(*, name: Name, by: By = None, reason: Reason = "") -> int:
+    """Stop a replacement.
+
+    Before the member is removed, everything is put back. After that, the
+    replacement is finished first. One that is held ends in a safe state.
+    """
+    return await send_answer(name, "abort", {"by": by or login_name(), "reason": reason})
+
+
+@options.with_temporal_options
+@async_command()
+async def confirm_node_down(
+    *,
+    name: Name,
+    by: By = None,
+    reason: Annotated[str, typer.Option(help="How you know that the machine is off.", show_default=False)],
+) -> int:
+    """Confirm that the machine of the failed member is off.
+
+    Its pod is deleted by force and starts on another node. Make sure that the
+    machine is off: otherwise both could write to the volume at the same time.
+    """
+    return await send_answer(name, "confirm_node_down", {"by": by or login_name(), "reason": reason})
+
 
 async def send_answer(name: str, update: str, fields: Mapping[str, str | None]) -> int:
     """Send the answer, and wait until a worker has accepted or rejected it."""
-    argument = _argument(update, fields)
+    argument = requests.validated(ARGUMENTS[update], fields)
     async with connection.connect() as client:
         described = await connection.describe(client, connection.workflow_id_of(name))
-        user_cluster = answers.user_cluster_of(described.id)
+        user_cluster = user_cluster_of(described.id)
         await _check_can_answer(client, described, user_cluster)
         run = replacements.handle(client, described.id, described.run_id)
         try:
@@ -49,14 +123,6 @@ async def send_answer(name: str, update: str, fields: Mapping[str, str | None]) 
         markup=False,
     )
     return Exit.OK
-
-
-def _argument(update: str, fields: Mapping[str, str | None]) -> Input:
-    model = ARGUMENTS[update]
-    try:
-        return model.model_validate(dict(fields))
-    except ValidationError as error:
-        raise CliError(invalid_input(error, model)) from None
 
 
 async def _check_can_answer(

@@ -1,4 +1,4 @@
-"""`api` and `api token`: serve the HTTP API, and create its tokens."""
+"""`replace-etcd api` and `api token`: serve the HTTP API for incident tooling, and create its tokens."""
 
 from __future__ import annotations
 
@@ -6,17 +6,65 @@ import asyncio
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Annotated
 
+import typer
 from pydantic import ValidationError
 
 from replace_etcd.api import tokens
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
+from replace_etcd.cli.options import with_temporal_options
+from replace_etcd.cli.render.help import App
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 
 PREFIX = "REPLACE_ETCD_API_"
+
+Listen = Annotated[
+    str | None,
+    typer.Option(metavar="HOST:PORT", help="Address to listen on.", show_default="127.0.0.1:8080"),
+]
+
+app = App(invoke_without_command=True)
+
+
+@app.callback()
+@with_temporal_options
+def serve(context: typer.Context, *, listen: Listen = None) -> None:
+    """Serve the HTTP API for incident tooling until Ctrl-C or SIGTERM.
+
+    Its settings are REPLACE_ETCD_API_... and those of Temporal and the audit
+    database (docs/api.md). Exit codes: 0 stopped, 2 it cannot start.
+    """
+    if context.invoked_subcommand is None:
+        raise typer.Exit(serve_api(listen))
+
+
+@app.command()
+def token(
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of its owner, for the audit.")],
+    role: Annotated[
+        list[str],
+        typer.Option("--role", metavar="read|start|approve|alert|decrypt", help="Repeat it for more roles."),
+    ],
+    file: Annotated[
+        Path | None,
+        typer.Option(
+            "--file",
+            metavar="FILE",
+            help="File of tokens to add it to.",
+            show_default="REPLACE_ETCD_API_TOKENS_FILE",
+        ),
+    ] = None,
+) -> None:
+    """Create a token, print it once, and add its hash to the file of tokens.
+
+    A running server accepts it at once. To withdraw a token, delete its line.
+    """
+    raise typer.Exit(_create_token(name, role, file))
 
 
 def serve_api(listen: str | None) -> int:
@@ -43,16 +91,18 @@ def _settings(listen: str | None) -> tuple[ApiSettings, Settings]:
         settings, shared = ApiSettings(**given), Settings()  # type: ignore[arg-type]
     except ValidationError as error:
         prefix = PREFIX if error.title == ApiSettings.__name__ else "REPLACE_ETCD_"
-        raise ValueError("; ".join(_sentence(problem, prefix) for problem in error.errors())) from None
+        raise ValueError(
+            "; ".join(_describe_problem(problem, prefix) for problem in error.errors())
+        ) from None
     return settings, shared
 
 
-def _sentence(problem: object, prefix: str) -> str:
+def _describe_problem(problem: object, prefix: str) -> str:
     location, message = problem["loc"], problem["msg"].removeprefix("Value error, ")  # type: ignore[index]
     return f"{prefix}{str(location[0]).upper()}: {message}" if location else message
 
 
-def create_token(name: str, roles: Sequence[str], file: Path | None) -> int:
+def _create_token(name: str, roles: Sequence[str], file: Path | None) -> int:
     """Add the hash of a new token to the file, and print the token, which is kept nowhere."""
     path = file or Path(
         os.environ.get(f"{PREFIX}TOKENS_FILE") or ApiSettings.model_fields["tokens_file"].default

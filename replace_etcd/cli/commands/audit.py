@@ -1,18 +1,19 @@
-"""`audit list`, `show`, `export`, `verify`, `import`, `migrate`: read and maintain the audit database."""
+"""`replace-etcd audit`: reads and maintains the audit database, which is kept longer than Temporal's histories."""
 
 from __future__ import annotations
 
+import functools
 import json
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TextIO
+from typing import Annotated, Any, Literal, TextIO
 
+import typer
 from pydantic import ValidationError
-from rich.console import Console
 
 from replace_etcd.audit import grants, history_import, schema
 from replace_etcd.audit.page import replacement_page
@@ -21,14 +22,71 @@ from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
 from replace_etcd.cli import connection
-from replace_etcd.cli.commands import audit_tables
-from replace_etcd.cli.exits import CliError, Exit, print_message
+from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
+from replace_etcd.cli.options import AsJson, OutcomeName, Text, with_admin_cluster
+from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
+from replace_etcd.cli.render.help import App
 from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.service import NotReady, encryption_keys
 
+app = App(
+    help="Show who requested and approved each replacement, what was done, and how it ended."
+    " REPLACE_ETCD_AUDIT names the database.",
+    no_args_is_help=True,
+)
 
-def print_list(filters: Mapping[str, object], limit: int, cursor: str | None, *, as_json: bool) -> int:
-    """Print one page of the list."""
+Since = Annotated[datetime | None, typer.Option(help="Only those started at or after this time (UTC).")]
+Until = Annotated[datetime | None, typer.Option(help="Only those started before this time (UTC).")]
+UserCluster = Annotated[Text, typer.Option(metavar="NAMESPACE", help="Only of this user cluster.")]
+Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only of this member.")]
+Incident = Annotated[Text, typer.Option(help="Only for this incident.")]
+Outcome = Annotated[OutcomeName | None, typer.Option("--outcome", help="Only those with this outcome.")]
+Person = Annotated[Text, typer.Option(metavar="NAME", help="Only those that they requested or answered.")]
+Plans = Annotated[bool, typer.Option("--plans", help="Include plans (dry runs).")]
+Role = Annotated[Text, typer.Option(metavar="NAME")]
+
+
+def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
+    """Like `async_command`, for a function that is not async."""
+
+    async def call(options: dict[str, Any]) -> int:
+        return body(**options)
+
+    @functools.wraps(body)
+    def command(**options: Any) -> None:
+        run_command(call(options))
+
+    return command
+
+
+@app.command("list")
+@with_admin_cluster
+@_blocking_command
+def list_(
+    *,
+    user_cluster: UserCluster = None,
+    replica: Replica = None,
+    incident: Incident = None,
+    outcome: Outcome = None,
+    person: Person = None,
+    since: Since = None,
+    until: Until = None,
+    plans: Plans = False,
+    limit: Annotated[int, typer.Option(min=1, max=500, help="At most this many.")] = 50,
+    cursor: Annotated[Text, typer.Option(help="Next page, as the page before it says.")] = None,
+    as_json: AsJson = False,
+) -> int:
+    """List replacements, the newest first, including those that were refused or terminated."""
+    filters = {
+        "user_cluster": user_cluster,
+        "replica": replica,
+        "incident": incident,
+        "outcome": outcome,
+        "person": person,
+        "since": since,
+        "until": until,
+        "plans": plans,
+    }
     with _open_store() as store:
         try:
             page = store.list(_validated(filters), limit=limit, cursor=cursor)
@@ -37,71 +95,139 @@ def print_list(filters: Mapping[str, object], limit: int, cursor: str | None, *,
     if as_json:
         _print(page.model_dump_json(indent=2))
     else:
-        audit_tables.print_page(page)
+        print_page(page)
     return Exit.OK
 
 
-def print_year(number: int | None, filters: Mapping[str, object], *, as_json: bool) -> int:
-    """Print the replacements of a year, by default of this one, as a calendar."""
+@app.command()
+@with_admin_cluster
+@_blocking_command
+def year(
+    *,
+    number: Annotated[
+        int | None, typer.Argument(metavar="YEAR", min=2000, max=9998, show_default="this year")
+    ] = None,
+    user_cluster: UserCluster = None,
+    replica: Replica = None,
+    person: Person = None,
+    plans: Plans = False,
+    as_json: AsJson = False,
+) -> int:
+    """Show a year at a glance: a calendar, the outcomes, and what was replaced more than once."""
+    filters = {"user_cluster": user_cluster, "replica": replica, "person": person, "plans": plans}
     with _open_store() as store:
-        year = year_of(store, number or datetime.now(UTC).year, _validated(filters))
+        summary = year_of(store, number or datetime.now(UTC).year, _validated(filters))
     if as_json:
-        _print(json.dumps(asdict(year), indent=2))
+        _print(json.dumps(asdict(summary), indent=2))
     else:
-        audit_tables.print_year(year)
+        print_year(summary)
     return Exit.OK
 
 
-def print_replacement(name: str, html: Path | None, *, as_json: bool) -> int:
-    """Print one replacement, or write it as a page."""
+@app.command()
+@with_admin_cluster
+@_blocking_command
+def show(
+    *,
+    name: Annotated[
+        str, typer.Argument(metavar="ID", help="Run id or its beginning, workflow id, or user cluster.")
+    ],
+    html: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write one self-contained page for a post-mortem.")
+    ] = None,
+    as_json: AsJson = False,
+) -> int:
+    """Show one replacement: its plan, each step with its evidence, the answers, and the outcome."""
     with _open_store() as store:
-        story = store.show(store.find(name, connection.workflow_id_of(name)) or "")
-    if story is None:
+        details = store.show(store.find(name, connection.workflow_id_of(name)) or "")
+    if details is None:
         raise CliError(f"the audit has no replacement {name}; list all with: replace-etcd audit list --plans")
     if html is not None:
-        _write(html, replacement_page(story))
+        _write(html, replacement_page(details))
         print_message(f"wrote {html}")
     elif as_json:
-        _print(story.model_dump_json(indent=2))
+        _print(details.model_dump_json(indent=2))
     else:
-        audit_tables.print_story(story)
+        print_details(details)
     return Exit.OK
 
 
-def export_to(output: Path | None, filters: Mapping[str, object], form: str) -> int:
-    """Write every replacement that matches."""
-    with _open_store() as store, _opened(output) as target:
+@app.command()
+@with_admin_cluster
+@_blocking_command
+def export(
+    *,
+    user_cluster: UserCluster = None,
+    replica: Replica = None,
+    incident: Incident = None,
+    outcome: Outcome = None,
+    person: Person = None,
+    since: Since = None,
+    until: Until = None,
+    plans: Plans = False,
+    form: Annotated[
+        Literal["jsonl", "csv", "excel"],
+        typer.Option(
+            "--format",
+            help="jsonl: every event with its hash; csv: one line for each replacement;"
+            " excel: the same, with the mark by which Excel recognises UTF-8.",
+        ),
+    ] = "jsonl",
+    output: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="File to write.", show_default="standard output")
+    ] = None,
+) -> int:
+    """Export replacements as JSON Lines or CSV."""
+    filters = {
+        "user_cluster": user_cluster,
+        "replica": replica,
+        "incident": incident,
+        "outcome": outcome,
+        "person": person,
+        "since": since,
+        "until": until,
+        "plans": plans,
+    }
+    with _open_store() as store, _opened(output) as file:
         views = store.each(_validated(filters))
         if form == "excel":
-            target.write(BYTE_ORDER_MARK)
+            file.write(BYTE_ORDER_MARK)
         if form in ("csv", "excel"):
-            write_csv(target, views)
+            write_csv(file, views)
             return Exit.OK
         for view in views:
             for row in store.rows(view.run_id):
                 event = asdict(row) | {"body": json.loads(row.body)}
-                target.write(json.dumps(event, ensure_ascii=False) + "\n")
+                file.write(json.dumps(event, ensure_ascii=False) + "\n")
     return Exit.OK
 
 
-def verify_chain(head: str | None, *, as_json: bool) -> int:
-    """Recompute every hash, and print what does not match."""
+@app.command()
+@_blocking_command
+def verify(
+    *,
+    head: Annotated[
+        Text, typer.Option(metavar="HASH", help="Head of an earlier verify, which must still be there.")
+    ] = None,
+    as_json: AsJson = False,
+) -> int:
+    """Recompute every hash; exit code 1 if an event was changed, removed or reordered."""
     with _open_store() as store:
         found = store.verify(head)
     if as_json:
         _print(json.dumps(asdict(found), indent=2))
     else:
-        console = Console(soft_wrap=True, highlight=False)
-        for problem in found.problems:
-            console.print(problem, markup=False)
-        verdict = f"{len(found.problems)} problems" if found.problems else "the chain is intact"
-        console.print(f"{found.runs} runs, {found.events} events: {verdict}", markup=False)
-        console.print(f"head {found.head}", markup=False)
+        print_verification(found)
     return Exit.FAILED if found.problems else Exit.OK
 
 
-def import_histories(files: list[Path]) -> int:
-    """Import one history from each file; a run that is already in the audit stays as it is."""
+@app.command("import")
+@with_admin_cluster
+@_blocking_command
+def import_(
+    *, files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="temporal workflow show -o json")]
+) -> int:
+    """Import runs from before the audit, from histories that were exported from Temporal."""
     code = Exit.OK
     try:
         encryption = Encryption(encryption_keys())
@@ -126,13 +252,20 @@ def _import(store: AuditStore, text: str, encryption: Encryption) -> str:
     known = store.events_of(run_id)
     if known and not known[0].key.startswith("history:"):
         return f"run {run_id} is already in the audit"
-    of = connection.settings().admin_cluster
-    appended = store.append([event.model_copy(update={"admin_cluster": of}) for event in events])
+    admin_cluster = connection.settings().admin_cluster
+    appended = store.append([event.model_copy(update={"admin_cluster": admin_cluster}) for event in events])
     return f"imported {appended} events of run {run_id}"
 
 
-def migrate_schema(*, worker: str | None, api: str | None, reader: str | None) -> int:
-    """Bring the schema up to date, then grant the roles their rights."""
+@app.command()
+@_blocking_command
+def migrate(
+    *,
+    worker: Role = None,
+    api: Role = None,
+    reader: Role = None,
+) -> int:
+    """Update the schema, and grant PostgreSQL roles their rights; none may change appended events."""
     with _audit_errors():
         engine = schema.engine_of(_url())
         AuditStore.open(_url()).close()

@@ -1,30 +1,32 @@
-"""`doctor`: check Temporal from here, then let a worker check the admin cluster and its own settings."""
+"""`replace-etcd doctor`: checks Temporal, then asks a worker to check the admin cluster and its own settings."""
 
 from __future__ import annotations
 
-from pydantic import ValidationError
-from rich.console import Console
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.api.workflowservice.v1 import GetSystemInfoRequest
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.cli import connection, plan_view
-from replace_etcd.cli.ask_worker import ask_worker
-from replace_etcd.cli.exits import CliError, Exit, print_message
-from replace_etcd.cli.json_output import print_json
+from replace_etcd.cli import connection, options, requests
+from replace_etcd.cli.exits import Exit, async_command, print_message
+from replace_etcd.cli.render import json_output
+from replace_etcd.cli.render.plan import print_doctor_report
 from replace_etcd.models.doctor import ID_PREFIX, WORKFLOW_TYPE, DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.temporal import replacements, search_attributes, service
-from replace_etcd.temporal.details import invalid_input
 
 
-async def diagnose(user_cluster: str | None, *, as_json: bool) -> int:
-    """Print every check; the exit code says whether one of them refuses."""
-    try:
-        request = DoctorRequest(user_cluster=user_cluster)
-    except ValidationError as error:
-        raise CliError(invalid_input(error, DoctorRequest)) from None
+@options.with_temporal_options
+@async_command()
+async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.AsJson = False) -> int:
+    """Check what a replacement needs, as the worker sees it; changes nothing.
+
+    Does a worker poll? Does it reach the admin cluster? Are the search attributes
+    registered, the permissions granted (with --user-cluster also in its namespace)
+    and the settings complete? Exit codes: 0 nothing refuses, though there may be
+    warnings; 1 no worker; 3 a check refuses.
+    """
+    request = requests.validated(DoctorRequest, {"user_cluster": user_cluster})
     task_queue = connection.task_queue()
     async with connection.connect() as client:
         worker = await check_worker(client, task_queue)
@@ -35,12 +37,12 @@ async def diagnose(user_cluster: str | None, *, as_json: bool) -> int:
             worker,
         ]
         has_worker = worker.verdict is not Verdict.REFUSE
-        diagnosis = await _diagnose_worker(client, request, task_queue) if has_worker else None
-    checks += diagnosis.checks if diagnosis else []
+        report = await _ask_for_report(client, request, task_queue) if has_worker else None
+    checks += report.checks if report else []
     if as_json:
-        print_json(_as_json(client, task_queue, diagnosis, checks))
+        json_output.print_json(json_output.doctor_report(client, task_queue, report, checks))
     else:
-        _print(diagnosis, checks)
+        print_doctor_report(report, checks)
     if not has_worker:
         print_message(replacements.no_worker(task_queue))
         return Exit.FAILED
@@ -116,28 +118,9 @@ async def check_worker(client: Client, task_queue: str) -> Check:
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")
 
 
-async def _diagnose_worker(client: Client, request: DoctorRequest, task_queue: str) -> DoctorReport:
+async def _ask_for_report(client: Client, request: DoctorRequest, task_queue: str) -> DoctorReport:
     about = f" and {request.user_cluster}" if request.user_cluster else ""
     summary = f"check the worker{about}"
-    return await ask_worker(
+    return await connection.ask_worker(
         client, task_queue, WORKFLOW_TYPE, request, DoctorReport, id_prefix=ID_PREFIX, summary=summary
     )
-
-
-def _as_json(
-    client: Client, task_queue: str, diagnosis: DoctorReport | None, checks: list[Check]
-) -> dict[str, object]:
-    return {
-        "address": client.service_client.config.target_host,
-        "namespace": client.namespace,
-        "task_queue": task_queue,
-        "worker": {"host": diagnosis.host, "version": diagnosis.version} if diagnosis else None,
-        "checks": [check.model_dump(mode="json") for check in checks],
-    }
-
-
-def _print(diagnosis: DoctorReport | None, checks: list[Check]) -> None:
-    console = Console(highlight=False)
-    plan_view.print_checks(console, checks)
-    if diagnosis:
-        console.print(f"checked by the worker {diagnosis.version} on {diagnosis.host}", markup=False)

@@ -1,4 +1,9 @@
-"""`lab up`, `lab break`, `lab power-on`, `lab status`: the admin cluster on this machine."""
+"""`replace-etcd lab`: an admin cluster on this machine, for following the runbook by hand or for trying faults.
+
+The package `lab` is imported inside the functions, after `require_lab`: its dependencies are an optional extra, and
+`--help` has to work without them.
+"""
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
@@ -8,25 +13,38 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict
+from importlib.util import find_spec
 from pathlib import Path
-from typing import NoReturn
+from typing import TYPE_CHECKING, Annotated, Literal, NoReturn
 
+import typer
 from pydantic import ValidationError
 from rich.console import Console
-from rich.table import Table
 
-from lab.binaries import MissingBinary, temporal_program
-from lab.client import LabClient, LabError
-from lab.fixture import etcdctl_options, facts_of
-from lab.fixture.names import NAMESPACE, node_of
-from lab.layout import Layout
-from lab.models import LabStatus
-from lab.options import LabOptions
-from lab.runner import running_lab
-from replace_etcd.cli.exits import CliError, Exit
-from replace_etcd.cli.options import FaultName, LabChoice
-from replace_etcd.cli.views import Narrator
+from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
+from replace_etcd.cli.options import (
+    AsJson,
+    ControlPlane,
+    DatabaseSize,
+    Etcd,
+    Fault,
+    FaultName,
+    LabChoice,
+    PodManagement,
+    Shape,
+)
+from replace_etcd.cli.render.help import App
+from replace_etcd.cli.render.lab import print_lab_status
+from replace_etcd.cli.render.progress import Narrator
 
+if TYPE_CHECKING:
+    from lab.client import LabClient
+    from lab.layout import Layout
+    from lab.options import LabOptions
+
+INSTALLED_EXTRAS = Path(__file__).parents[2] / "extras"
+LAB_PACKAGES = {"jsonpatch": "jsonpatch", "trustme": "trustme", "yaml": "pyyaml"}
+"""The lab's dependencies, by module. etcd and the Temporal CLI are not listed: they need not come from a package."""
 POLL_SECONDS = 5.0
 NOTICE_SECONDS = 0.5
 ROOM_ELSEWHERE = {"shapes": ("soft-anti-affinity",), "spare_disk": True}
@@ -34,9 +52,94 @@ ROOM_ELSEWHERE = {"shapes": ("soft-anti-affinity",), "spare_disk": True}
 TEMPORAL = "127.0.0.1:7233"
 """Where `temporal server start-dev` listens."""
 
+app = App(
+    help="Run an admin cluster with a real three-member etcd on this machine.",
+    no_args_is_help=True,
+)
+
+Directory = Annotated[
+    Path,
+    typer.Option(
+        "--dir", metavar="DIR", help="Directory of the lab, with its kubeconfig and control socket."
+    ),
+]
+
+
+@app.command()
+def up(
+    *,
+    directory: Directory,
+    etcd: Etcd = None,
+    kubernetes: ControlPlane = "simulated",
+    database_size: DatabaseSize = "0",
+    pod_management: PodManagement = "OrderedReady",
+    shape: Shape = None,
+    nodes: Annotated[
+        Literal["simulated", "real"],
+        typer.Option(help="real runs the kubelet, kube-proxy and containerd, and needs root."),
+    ] = "simulated",
+    spare_nodes: Annotated[
+        int, typer.Option(min=0, max=4, metavar="NUMBER", help="Further nodes, each with an unused volume.")
+    ] = 0,
+) -> None:
+    """Run a lab until Ctrl-C, which stops everything."""
+    require_lab()
+    choice = LabChoice(etcd, kubernetes, database_size, pod_management, shape)
+    run_command(run_lab(directory, choice, nodes, spare_nodes), on_interrupt="stopping the lab")
+
+
+@app.command("break")
+def break_(
+    *,
+    directory: Directory,
+    replica: Annotated[
+        str | None,
+        typer.Argument(metavar="REPLICA", help="Pod of the member, or leader.", show_default=False),
+    ] = None,
+    node: Annotated[str | None, typer.Option(metavar="NAME", help="Turn off this node instead.")] = None,
+    fault: Fault = "corrupt-wal",
+) -> None:
+    """Destroy a member of a running lab, or turn off a node."""
+    require_lab()
+    run_command(break_lab(directory, replica, node, fault))
+
+
+@app.command("power-on")
+def power_on(
+    *,
+    directory: Directory,
+    node: Annotated[str, typer.Argument(metavar="NODE", help="Node that lab break has turned off.")],
+) -> None:
+    """Turn on a node of a running lab again."""
+    require_lab()
+    run_command(turn_on(directory, node))
+
+
+@app.command()
+def status(*, directory: Directory, as_json: AsJson = False) -> None:
+    """Show the members, pods and nodes of a running lab."""
+    require_lab()
+    run_command(print_status(directory, as_json=as_json))
+
+
+def require_lab() -> None:
+    """Make the package `lab` importable; exit with a message if one of its dependencies is missing.
+
+    A checkout has `lab` at its top level. An installation has it in a directory outside the import path, because the
+    name is so common that it could hide another package.
+    """
+    missing = [package for module, package in LAB_PACKAGES.items() if find_spec(module) is None]
+    if missing:
+        print_message(f"the lab needs {', '.join(missing)}: install replace-etcd[lab]")
+        raise typer.Exit(Exit.BAD_INPUT)
+    if INSTALLED_EXTRAS.is_dir() and str(INSTALLED_EXTRAS) not in sys.path:
+        sys.path.insert(0, str(INSTALLED_EXTRAS))
+
 
 def lab_options(choice: LabChoice) -> LabOptions:
     """Validate the options as typed; an invalid one is named by its option."""
+    from lab.options import LabOptions
+
     given = asdict(choice) | {"etcd": choice.etcd.resolve() if choice.etcd else None}
     try:
         return LabOptions.model_validate(given)
@@ -49,14 +152,28 @@ def lab_options(choice: LabChoice) -> LabOptions:
 @asynccontextmanager
 async def lab_errors() -> AsyncIterator[None]:
     """Turn errors of the lab into a `CliError`."""
+    from lab.binaries import MissingBinary
+    from lab.client import LabError
+
     try:
         yield
     except (LabError, MissingBinary) as error:
         raise CliError(str(error)) from None
 
 
+@asynccontextmanager
+async def _connect(directory: Path) -> AsyncIterator[LabClient]:
+    """Connect to the lab that runs in the directory."""
+    from lab.client import LabClient
+
+    async with lab_errors(), LabClient(directory) as lab:
+        yield lab
+
+
 async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", spare_nodes: int = 0) -> int:
     """Run a lab until Ctrl-C, or until it fails."""
+    from lab.runner import running_lab
+
     narrator = Narrator(Console(highlight=False))
     options = lab_options(choice).model_copy(
         update={**ROOM_ELSEWHERE, "nodes": nodes, "spare_nodes": spare_nodes}
@@ -66,12 +183,16 @@ async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", 
         narrator.say(f"the lab is ready: etcd {status.etcd}, Kubernetes {status.kubernetes}")
         narrator.console.print(usage(lab.layout, options), markup=False, soft_wrap=True)
         with suppress(asyncio.CancelledError):
-            await _until_it_fails(lab)
+            await _poll_until_lab_fails(lab)
     return Exit.OK
 
 
 def usage(layout: Layout, options: LabOptions) -> str:
     """Commands for other terminals."""
+    from lab.binaries import temporal_program
+    from lab.fixture import etcdctl_options, facts_of
+    from lab.fixture.names import NAMESPACE, node_of
+
     shape = facts_of(options)
     first, second, *_ = shape.replicas(options.members)
     etcdctl = " ".join(["etcdctl", *etcdctl_options(options, first)])
@@ -116,7 +237,7 @@ def _environment(layout: Layout) -> list[str]:
     return activate + [f"export {name}={shlex.quote(str(value))}" for name, value in variables.items()]
 
 
-async def _until_it_fails(lab: LabClient) -> NoReturn:
+async def _poll_until_lab_fails(lab: LabClient) -> NoReturn:
     """Asking a lab that has ended for its status raises `LabError`."""
     while True:
         await lab.status()
@@ -127,7 +248,7 @@ async def break_lab(directory: Path, replica: str | None, node: str | None, faul
     """Destroy a member of a running lab, or turn off a node."""
     if (replica is None) == (node is None):
         raise CliError("name the pod of a member, or a node with --node")
-    async with lab_errors(), LabClient(directory) as lab:
+    async with _connect(directory) as lab:
         if node is not None:
             await _turn_off(lab, node)
         elif replica is not None:
@@ -147,7 +268,7 @@ async def _turn_off(lab: LabClient, node: str) -> None:
 
 async def turn_on(directory: Path, node: str) -> int:
     """Turn on a node of a running lab again."""
-    async with lab_errors(), LabClient(directory) as lab:
+    async with _connect(directory) as lab:
         await lab.power_on(node)
     _print(f"{node} is turned on; its pods are starting")
     return Exit.OK
@@ -159,32 +280,10 @@ def _print(text: str) -> None:
 
 async def print_status(directory: Path, *, as_json: bool) -> int:
     """Print the members, pods and nodes of a running lab."""
-    async with lab_errors(), LabClient(directory) as lab:
+    async with _connect(directory) as lab:
         status = await lab.status()
     if as_json:
         print(status.model_dump_json(indent=2))  # noqa: T201 - no colours, no wrapping
     else:
-        _print_tables(Console(highlight=False), status)
+        print_lab_status(Console(highlight=False), status)
     return Exit.OK
-
-
-def _print_tables(console: Console, status: LabStatus) -> None:
-    destroyed = f"; {status.failed} was destroyed: {status.fault}" if status.failed else ""
-    console.print(f"etcd {status.etcd}, Kubernetes {status.kubernetes}{destroyed}", markup=False)
-    members = Table("MEMBER", "ID", "STATE", box=None, pad_edge=False)
-    for member in status.members:
-        state = ["learner" if member.learner else "voter", "healthy" if member.healthy else "not healthy"]
-        state += ["leader"] if member.name == status.leader else []
-        members.add_row(member.name or "(not started)", member.id, ", ".join(state))
-    pods = Table("POD", "NODE", "STATE", "RESTARTS", box=None, pad_edge=False)
-    for pod in status.pods:
-        pods.add_row(
-            pod.name, pod.node, "Ready" if pod.ready else f"{pod.phase}, not Ready", str(pod.restarts)
-        )
-    nodes = Table("NODE", "STATE", box=None, pad_edge=False)
-    for node, ready in status.nodes.items():
-        turned_off = ", turned off" if node in status.off else ""
-        nodes.add_row(node, ("Ready" if ready else "not Ready") + turned_off)
-    for table in (members, pods, nodes):
-        console.print(table)
-        console.print()

@@ -1,4 +1,4 @@
-"""`list`: the replacements that Temporal's visibility store has."""
+"""`replace-etcd list`: the replacements in Temporal's visibility store."""
 
 from __future__ import annotations
 
@@ -7,22 +7,37 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from typing import Annotated
 
+import typer
 from rich.console import Console
 from temporalio.client import Client, WorkflowExecution
 from temporalio.common import SearchAttributeKey
 
 from replace_etcd.audit.views import NOT_RECORDED
-from replace_etcd.cli import connection, json_output, tables
-from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.cli import connection, options
+from replace_etcd.cli.exits import CliError, Exit, async_command
+from replace_etcd.cli.options import Text
+from replace_etcd.cli.render import json_output
+from replace_etcd.cli.render.replacements import print_list
 from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal import search_attributes as attributes
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 
 INTERRUPTED = "interrupted"
-ASKED_AT_ONCE = 8
+MAX_CONCURRENT_REQUESTS = 8
 SECONDS = {"m": 60, "h": 3600, "d": 86400, "w": 604800}
+
+Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only of this member.")]
+RequestedBy = Annotated[Text, typer.Option(help="Only those that this person requested.")]
+Outcome = Annotated[
+    options.OutcomeName | None, typer.Option(help="Only those with this outcome.", show_default=False)
+]
+Since = Annotated[
+    Text,
+    typer.Option(metavar="7d|12h|30m", help="Only those started within this time.", show_default=False),
+]
 
 
 @dataclass(frozen=True)
@@ -41,28 +56,54 @@ class Filters:
     task_queue: str | None = None
 
 
-async def list_replacements(filters: Filters, limit: int, *, as_json: bool) -> int:
-    """Print them, the newest first."""
+@options.with_temporal_options
+@async_command()
+async def list_replacements(
+    *,
+    user_cluster: options.UserCluster = None,
+    replica: Replica = None,
+    incident: Annotated[Text, typer.Option(help="Only for this incident.")] = None,
+    requested_by: RequestedBy = None,
+    outcome: Outcome = None,
+    running_only: Annotated[bool, typer.Option("--running", help="Only those that are running.")] = False,
+    closed_only: Annotated[bool, typer.Option("--closed", help="Only those that have ended.")] = False,
+    since: Since = None,
+    plans: Annotated[bool, typer.Option("--plans/--no-plans", help="Include plans (dry runs).")] = True,
+    limit: Annotated[int, typer.Option(min=1, help="At most this many, the newest first.")] = 50,
+    as_json: options.AsJson = False,
+) -> int:
+    """List running and ended replacements, for as long as Temporal keeps them."""
+    filters = Filters(
+        user_cluster=user_cluster,
+        replica=replica,
+        incident=incident,
+        requested_by=requested_by,
+        outcome=outcome,
+        running=running_only,
+        closed=closed_only,
+        since=since,
+        plans=plans,
+    )
     settings = connection.settings()
     if settings.admin_cluster:
         filters = replace(filters, task_queue=settings.task_queue)
     query = query_of(filters, datetime.now(UTC))
     async with connection.connect() as client:
         runs = [run async for run in client.list_workflows(query, limit=limit)]
-        people = await _who_asked(client, runs) if as_json else ()
+        people = await _requesters(client, runs) if as_json else ()
     if as_json:
         json_output.print_json([*map(json_output.listed_run, runs, people)])
     else:
-        tables.print_list(Console(highlight=False), runs, filtered=filters != Filters())
+        print_list(Console(highlight=False), runs, filtered=filters != Filters())
     return Exit.OK
 
 
-async def _who_asked(client: Client, runs: Sequence[WorkflowExecution]) -> Sequence[str]:
+async def _requesters(client: Client, runs: Sequence[WorkflowExecution]) -> Sequence[str]:
     """For each run, also where the request names nobody."""
-    turns = asyncio.Semaphore(ASKED_AT_ONCE)
+    slots = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
 
     async def ask(run: WorkflowExecution) -> str:
-        async with turns:
+        async with slots:
             return await replacements.requested_by(client, run) or NOT_RECORDED
 
     return await gather(*map(ask, runs))

@@ -1,19 +1,32 @@
-"""`watch` and `status`: how a replacement stands, or how it ended."""
+"""`replace-etcd watch` and `status`: the progress of a running replacement, or the outcome of an ended one."""
 
 from __future__ import annotations
+
+from typing import Annotated
 
 from rich.console import Console
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import connection, json_output, tables
-from replace_etcd.cli.commands.follow import follow_to_exit_code, report
-from replace_etcd.cli.exits import Exit
-from replace_etcd.cli.views import Narrator
+from replace_etcd.cli import completion, connection, options
+from replace_etcd.cli.exits import Exit, async_command
+from replace_etcd.cli.follow import follow_to_exit_code, report_ending
+from replace_etcd.cli.render import json_output
+from replace_etcd.cli.render.progress import Narrator
+from replace_etcd.cli.render.replacements import print_ending, print_heading, print_progress, print_steps
 from replace_etcd.temporal import replacements, search_attributes
 
+Name = Annotated[str, options.run_name(completion.user_clusters)]
 
-async def watch_replacement(name: str, *, as_json: bool) -> int:
-    """Follow a replacement that was started before; return the exit code of its outcome."""
+
+@options.with_temporal_options
+@async_command(on_interrupt="stopped watching; the replacement continues")
+async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
+    """Follow a replacement to its end: each step, its progress, and what it waits for.
+
+    The exit code is that of the outcome: 0 replaced or planned, 2 bad input,
+    3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
+    Ctrl-C (130) stops only the watching. With --json the result follows at the end.
+    """
     async with connection.connect() as client:
         described = await connection.describe(client, connection.workflow_id_of(name))
         run = replacements.handle(client, described.id, described.run_id)
@@ -23,8 +36,10 @@ async def watch_replacement(name: str, *, as_json: bool) -> int:
         return await follow_to_exit_code(run, narrator, as_json=as_json)
 
 
-async def print_status(name: str, *, as_json: bool) -> int:
-    """Print the present state, or how the replacement ended."""
+@options.with_temporal_options
+@async_command()
+async def status(*, name: Name, as_json: options.AsJson = False) -> int:
+    """Show the state of a replacement once, or how it ended; exit code 0 in both cases."""
     async with connection.connect() as client:
         described = await connection.describe(client, connection.workflow_id_of(name))
         run = replacements.handle(client, described.id, described.run_id)
@@ -42,10 +57,10 @@ def _print_ended(
         json_output.print_json(json_output.ended_run(described.id, described.run_id, ending))
         return
     console = Console(highlight=False)
-    tables.print_heading(console, described)
-    tables.print_steps(console, ending.result.steps if ending.result else [])
-    tables.print_ending(console, ending)
-    report(ending)
+    print_heading(console, described)
+    print_steps(console, ending.result.steps if ending.result else [])
+    print_ending(console, ending)
+    report_ending(ending)
 
 
 async def _print_running(
@@ -60,8 +75,8 @@ async def _print_running(
         )
         return
     console = Console(highlight=False)
-    tables.print_heading(console, described)
+    print_heading(console, described)
     if progress is None:
         console.print(f"phase: {phase or 'not started'}; only a worker can list the steps", markup=False)
     else:
-        tables.print_progress(console, described.id, progress, attempt)
+        print_progress(console, described.id, progress, attempt)

@@ -1,15 +1,17 @@
-"""`take-over`: start the workflow that puts back what one user cluster's replacement has left."""
+"""`replace-etcd take-over`: starts the janitor's workflow for the record of one user cluster."""
 
 from __future__ import annotations
 
-from pydantic import ValidationError
-from rich.console import Console
+from typing import Annotated
+
+import typer
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 
-from replace_etcd.cli import connection
-from replace_etcd.cli.exits import CliError, Exit, print_message
+from replace_etcd.cli import connection, options, requests
+from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
+from replace_etcd.cli.render.replacements import print_taken_over
 from replace_etcd.models.janitor import (
     ID_PREFIX,
     WORKFLOW_TYPE,
@@ -19,7 +21,6 @@ from replace_etcd.models.janitor import (
     RestoreResult,
 )
 from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.details import invalid_input
 
 Handle = WorkflowHandle[object, RestoreResult]
 REFUSALS = {
@@ -31,9 +32,31 @@ REFUSALS = {
 }
 
 
-async def take_over_record(user_cluster: str, reason: str, requested_by: str | None, *, as_json: bool) -> int:
-    """Start the workflow, wait for its end, and print what was put back."""
-    request = _request(user_cluster, reason, requested_by)
+@options.with_temporal_options
+@async_command(on_interrupt="stopped waiting; a take-over that has started continues")
+async def take_over(
+    *,
+    user_cluster: Annotated[
+        str, typer.Argument(metavar="USER_CLUSTER", help="Namespace of the user cluster.")
+    ],
+    reason: Annotated[
+        str,
+        typer.Option(
+            help="How you know that the replacement no longer runs, or why nobody is to finish it; for the audit."
+        ),
+    ],
+    requested_by: options.RequestedBy = None,
+    as_json: options.AsJson = False,
+) -> int:
+    """Put back what a replacement has left, if its Temporal is lost or nobody is to finish it.
+
+    A replacement that Temporal reports as running is refused. Exit codes:
+    0 everything is put back, or left in a safe state; 2 bad input; 3 refused.
+    """
+    by = requested_by or options.login_name()
+    request = requests.validated(
+        RestoreRequest, {"user_cluster": user_cluster, "take_over": reason, "requested_by": by}
+    )
     task_queue = connection.task_queue()
     async with connection.connect() as client:
         handle = await _start(client, request, task_queue)
@@ -43,13 +66,6 @@ async def take_over_record(user_cluster: str, reason: str, requested_by: str | N
         except WorkflowFailureError as failure:
             raise CliError(f"{handle.id} failed: {failure.cause}", Exit.FAILED) from None
     return _print_result(user_cluster, result, as_json=as_json)
-
-
-def _request(user_cluster: str, reason: str, requested_by: str | None) -> RestoreRequest:
-    try:
-        return RestoreRequest(user_cluster=user_cluster, take_over=reason, requested_by=requested_by)
-    except ValidationError as error:
-        raise CliError(invalid_input(error, RestoreRequest)) from None
 
 
 async def _start(client: Client, request: RestoreRequest, task_queue: str) -> Handle:
@@ -83,7 +99,7 @@ def _print_result(user_cluster: str, result: RestoreResult, *, as_json: bool) ->
         print_message(f"nothing was taken over or changed: {_refusal(record)}")
         return Exit.REFUSED
     if not as_json:
-        _print_record(record)
+        print_taken_over(record)
     return Exit.OK
 
 
@@ -91,11 +107,3 @@ def _refusal(record: Restored) -> str:
     name = record.workflow_id or f"the replacement of {record.user_cluster}"
     why = REFUSALS.get(record.verdict, f"its state is {record.verdict.value}")
     return f"{name}: {why}" + (f" ({record.reason})" if record.reason else "")
-
-
-def _print_record(record: Restored) -> None:
-    console = Console(soft_wrap=True, highlight=False)
-    console.print(record.reason, markup=False)
-    for name, items in (("restored", record.restored), ("left", record.left)):
-        if items:
-            console.print(f"{name}: {', '.join(items)}", markup=False)

@@ -7,7 +7,7 @@ import pytest
 from markdown_it import MarkdownIt
 from rich.console import Console
 
-from replace_etcd.cli.plan_view import print_advice, print_plan, print_plan_to_approve
+from replace_etcd.cli.render.plan import print_advice, print_plan, print_plan_to_approve
 from replace_etcd.models.advice_text import lines_of, way_out_of
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.phase import Phase

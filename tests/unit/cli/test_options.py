@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from lab.models import Fault
 from lab.options import LabOptions
 from replace_etcd.cli import app, options
-from replace_etcd.cli.answers import ChoiceName
+from replace_etcd.cli.commands.answer import ChoiceName
 from replace_etcd.cli.exits import OF_OUTCOME, Exit
 from replace_etcd.models.request import Choice, DrainMode, JoinAs, PdbMode
 from replace_etcd.models.result import Outcome
@@ -55,26 +55,61 @@ def test_every_exit_code_is_in_the_help() -> None:
 def test_help_names_each_command_under_its_heading_with_a_whole_sentence() -> None:
     said = CliRunner().invoke(app, ["--help"]).output
     headings = re.split(r"\n\n(?=\S)", said.partition("\n\nReplace:")[2])
-    assert "  take-over          Put back what a replacement has left" in headings[0]
+    assert "  take-over          Clean up after a replacement" in headings[0]
     assert " ".join(headings[-1].split()).endswith("until Ctrl-C or SIGTERM.")
     assert [each.partition(":")[0] for each in headings[1:]] == [
-        *("Answer a running replacement", "Look", "Try it on this machine", "Serve")
+        *("Answer a running replacement", "Inspect", "Try it on this machine", "Serve")
     ]
     temporal = CliRunner().invoke(app, ["start", "--help"]).output.partition("\nTemporal (TLS")
     assert ("--reason" in temporal[0], "--address" in temporal[2]) == (True, True)
 
 
-def test_help_loads_none_of_the_heavy_libraries() -> None:
-    heavy = ("temporalio", "aiohttp", "lab", "kubernetes", "sqlalchemy", "asyncio", "rich")
+def complete_command(beginning: str) -> dict[str, str]:
+    """The environment in which bash asks for the completions of a command name."""
+    return {
+        "_REPLACE_ETCD_COMPLETE": "complete_bash",
+        "COMP_WORDS": f"replace-etcd {beginning}",
+        "COMP_CWORD": "1",
+    }
+
+
+@pytest.mark.parametrize(("words", "env"), [(["--help"], {}), ([], complete_command("st"))])
+def test_help_and_completion_of_command_names_import_no_heavy_library(
+    words: list[str], env: dict[str, str]
+) -> None:
+    heavy = ("temporalio", "aiohttp", "lab", "kubernetes", "sqlalchemy", "fastapi", "asyncio", "rich")
     program = f"""
 import sys
 from typer.testing import CliRunner
 from replace_etcd.cli import app
-assert CliRunner().invoke(app, ["start", "--help"]).exit_code == 0
+assert CliRunner().invoke(app, {words}, env={env}).exit_code == 0
 sys.exit(", ".join(name for name in {heavy} if name in sys.modules) or 0)
 """
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     assert (ended.stderr.strip(), ended.returncode) == ("", 0)
+
+
+def test_completion_offers_every_command() -> None:
+    offered = CliRunner().invoke(app, [], env=complete_command("")).output.split()
+    assert set(offered) == {*COMMANDS, "audit", "demo", "lab", "api"}
+
+
+def test_mistyped_command_gets_a_suggestion() -> None:
+    answer = CliRunner().invoke(app, ["survy"])
+    assert answer.exit_code == 2
+    assert "Did you mean 'survey'?" in answer.stderr
+
+
+@pytest.mark.parametrize("name", ["demo", "lab", "api"])
+def test_help_works_without_the_optional_extras(name: str) -> None:
+    program = f"""
+import sys
+sys.modules.update(lab=None, fastapi=None, uvicorn=None)
+from replace_etcd.cli import app
+app([{name!r}, "--help"])
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert (ended.stderr, ended.returncode) == ("", 0)
 
 
 @pytest.mark.parametrize(

@@ -6,14 +6,75 @@ import json
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
-from replace_etcd.cli import requests
+from replace_etcd.cli import app, requests
+from replace_etcd.cli.exits import CliError
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 
 
 def test_only_what_was_asked_for_is_sent() -> None:
     request = requests.build_request({}, {"user_cluster": "user-cluster-1", "node": None, "drain": "replica"})
     assert replacements.payload(request) == {"user_cluster": "user-cluster-1", "drain": "replica"}
+
+
+def sent_by(monkeypatch: pytest.MonkeyPatch, *words: str) -> dict[str, object]:
+    """The payload that a command would send; the command is stopped before it connects to Temporal."""
+    payloads = []
+
+    def capture(request: ReplacementRequest, _admin_cluster: str) -> None:
+        payloads.append(replacements.payload(request))
+        raise CliError("captured")
+
+    monkeypatch.setenv("LOGNAME", "ann")
+    monkeypatch.setattr(replacements, "workflow_id", capture)
+    CliRunner().invoke(app, words)
+    (payload,) = payloads
+    return payload
+
+
+@pytest.mark.parametrize(("command", "added"), [("start", {}), ("plan", {"dry_run": True})])
+def test_option_that_was_not_given_is_absent_and_does_not_override_the_input(
+    monkeypatch: pytest.MonkeyPatch, command: str, added: dict[str, bool]
+) -> None:
+    given = {"user_cluster": "a", "force_drain": True, "drain": "node"}
+    sent = sent_by(monkeypatch, command, "--input", json.dumps(given), "--drain", "replica")
+    assert sent == {**given, "drain": "replica", "requested_by": "ann", **added}
+
+
+@pytest.mark.parametrize(
+    ("command", "own_options", "own_fields"),
+    [
+        ("start", "--reason disk --require-approval", {"reason": "disk", "require_approval": True}),
+        ("plan", "", {"dry_run": True}),
+    ],
+)
+def test_each_option_sets_its_field(
+    monkeypatch: pytest.MonkeyPatch, command: str, own_options: str, own_fields: dict[str, object]
+) -> None:
+    shared = (
+        "--user-cluster a --stateful-set etcd --replica etcd-1 --incident INC-1 --requested-by bob --node node-1"
+        " --join-as voter --pdb keep --drain node --keep-emptydir-data --force-drain --require-snapshot"
+        " --new-volume --client-secret root"
+    )
+    assert sent_by(monkeypatch, command, *shared.split(), *own_options.split()) == {
+        "user_cluster": "a",
+        "stateful_set": "etcd",
+        "failed_replica": "etcd-1",
+        "incident": "INC-1",
+        "requested_by": "bob",
+        "node": "node-1",
+        "join_as": "voter",
+        "pod_disruption_budget": "keep",
+        "drain": "node",
+        "delete_emptydir_data": False,
+        "force_drain": True,
+        "require_snapshot": True,
+        "new_volume": True,
+        "client_secret": "root",
+        **own_fields,
+    }
 
 
 def test_options_win_over_the_input() -> None:

@@ -13,7 +13,7 @@ from temporalio.api.common.v1 import ActivityType
 from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
-from replace_etcd.cli.views import Narrator, ProgressView
+from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Progress, Step

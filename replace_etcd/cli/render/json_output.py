@@ -6,8 +6,11 @@ import json
 from dataclasses import asdict
 from typing import Any
 
-from temporalio.client import WorkflowExecution, WorkflowExecutionDescription, WorkflowExecutionStatus
+from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescription, WorkflowExecutionStatus
 
+from replace_etcd.models.doctor import DoctorReport
+from replace_etcd.models.failed_replicas import FailedReplicasResult
+from replace_etcd.models.plan import Check
 from replace_etcd.models.result import Progress
 from replace_etcd.temporal.replacements import Attempt, Ending
 from replace_etcd.temporal.search_attributes import (
@@ -19,6 +22,10 @@ from replace_etcd.temporal.search_attributes import (
 )
 
 TERMINATED = (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
+REPLICA_FIELDS = {
+    *("user_cluster", "stateful_set", "replica", "node", "stage", "outcome", "reason"),
+    *("workflow_id", "run_id", "started_at", "ended_at"),
+}
 
 
 def print_json(value: object) -> None:
@@ -77,4 +84,31 @@ def listed_run(run: WorkflowExecution, requested_by: str) -> dict[str, Any]:
         "outcome": "interrupted" if run.status in TERMINATED else attributes.get(OUTCOME),
         "started_at": run.start_time.isoformat(),
         "closed_at": run.close_time.isoformat() if run.close_time else None,
+    }
+
+
+def ended_fleet_run(workflow_id: str, ending: Ending, result: FailedReplicasResult | None) -> dict[str, Any]:
+    """The document for an ended run of `--all-failed` or `--node`, with an item for each failed replica."""
+    replicas = result.replicas if result else []
+    return {
+        "workflow_id": workflow_id,
+        "running": False,
+        "outcome": ending.outcome,
+        "reason": ending.reason,
+        "approved_by": result.approved_by if result else None,
+        "counts": result.counts if result else {},
+        "replicas": [each.model_dump(mode="json", include=REPLICA_FIELDS) for each in replicas],
+    }
+
+
+def doctor_report(
+    client: Client, task_queue: str, report: DoctorReport | None, checks: list[Check]
+) -> dict[str, object]:
+    """The document of `doctor`; `report` is None if no worker polls."""
+    return {
+        "address": client.service_client.config.target_host,
+        "namespace": client.namespace,
+        "task_queue": task_queue,
+        "worker": {"host": report.host, "version": report.version} if report else None,
+        "checks": [check.model_dump(mode="json") for check in checks],
     }

@@ -11,13 +11,16 @@ from rich.table import Table
 from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
-from replace_etcd.cli.json_output import TERMINATED
-from replace_etcd.cli.plan_view import print_advice, print_plan, print_plan_to_approve
-from replace_etcd.cli.views import attempt_note, question_lines, step_line
+from replace_etcd.cli.render.json_output import TERMINATED, print_json
+from replace_etcd.cli.render.plan import print_advice, print_plan, print_plan_to_approve
+from replace_etcd.cli.render.progress import attempt_note, question_lines, step_line
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.failed_replicas import FailedReplica
+from replace_etcd.models.janitor import Restored
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from replace_etcd.models.result import Outcome, Progress, Step, one_line
-from replace_etcd.temporal.replacements import Attempt, Ending
+from replace_etcd.temporal.answer_commands import user_cluster_of
+from replace_etcd.temporal.replacements import Attempt, Ending, Handle
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
 
 NOT_WRAPPED = 300
@@ -106,3 +109,43 @@ def print_ending(console: Console, ending: Ending) -> None:
         )
     for left in result.left:
         print_advice(console, f"left on purpose: {left}")
+
+
+def print_started(run: Handle, *, as_json: bool) -> None:
+    """Print the ids of a run that nobody follows yet."""
+    if as_json:
+        print_json({"workflow_id": run.id, "run_id": run.run_id})
+        return
+    console = Console(soft_wrap=True, highlight=False)
+    console.print(f"started {run.id} (run {run.run_id})", markup=False)
+    console.print(f"follow it with: replace-etcd watch {user_cluster_of(run.id)}", markup=False)
+
+
+def print_fleet_started(workflow_id: str, *, as_json: bool) -> None:
+    """Print the workflow id of a run of `--all-failed` or `--node` that was started without `--watch`."""
+    if as_json:
+        print_json({"workflow_id": workflow_id})
+        return
+    console = Console(soft_wrap=True, highlight=False)
+    console.print(f"started {workflow_id}; it waits for approval once the plans are made", markup=False)
+    console.print(f"follow it with: replace-etcd watch {workflow_id}", markup=False)
+
+
+def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> None:
+    """Print a row for each failed replica that a run of `--all-failed` or `--node` has found."""
+    table = Table("USER CLUSTER", "REPLICA", "NODE", "STATE", "REASON", box=None, pad_edge=False)
+    for each in replicas:
+        state = each.state.replace("_", " ")
+        table.add_row(*map(Text, (each.user_cluster, each.replica, each.node, state, each.reason)))
+    if not console.is_terminal:
+        console.width = NOT_WRAPPED * 2
+    console.print(table)
+
+
+def print_taken_over(record: Restored) -> None:
+    """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
+    console = Console(soft_wrap=True, highlight=False)
+    console.print(record.reason, markup=False)
+    for name, items in (("restored", record.restored), ("left", record.left)):
+        if items:
+            console.print(f"{name}: {', '.join(items)}", markup=False)

@@ -20,7 +20,8 @@ class App(typer.Typer):
     """A Typer application with plain help, for itself and its commands; errors are left to the caller."""
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(cls=_Group, rich_markup_mode=None, pretty_exceptions_enable=False, **options)
+        options.setdefault("cls", PlainGroup)
+        super().__init__(rich_markup_mode=None, pretty_exceptions_enable=False, **options)
 
     def command(self, name: str | None = None, **options: Any) -> Callable[[Any], Any]:
         """As Typer's, but with plain help."""
@@ -32,12 +33,18 @@ class _Command(TyperCommand):
         _write_parameters(self, ctx, formatter)
 
 
-class _Group(TyperGroup):
+class PlainGroup(TyperGroup):
+    """A group of commands with plain help."""
+
     def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write the group's own options, then its commands."""
         _write_parameters(self, ctx, formatter)
+        _write_rows(self.command_rows(), formatter)
+
+    def command_rows(self) -> list[tuple[str, Row]]:
+        """The heading, name and summary of each command."""
         commands = [(name, command) for name, command in self.commands.items() if not command.hidden]
-        rows = [(_heading(command, "Commands"), (name, _summary(command))) for name, command in commands]
-        _write_rows(rows, formatter)
+        return [(_heading(command, "Commands"), (name, _summary(command))) for name, command in commands]
 
 
 def _write_parameters(command: TyperCommand | TyperGroup, ctx: Any, formatter: Any) -> None:

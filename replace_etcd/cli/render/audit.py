@@ -8,6 +8,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from replace_etcd.audit.idempotency import Remembered
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
@@ -89,16 +90,16 @@ def print_year(year: Year) -> None:
         console.print(f"{member.replica} of {member.where} was replaced {member.count} times", markup=False)
 
 
-def print_story(story: ReplacementDetails) -> None:
+def print_details(details: ReplacementDetails) -> None:
     """One replacement with its steps."""
     console = Console(highlight=False)
-    view = story.replacement
+    view = details.replacement
     for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):
         console.print(line, markup=False)
     if view.reason:  # not wrapped here, so that a command in it can be copied
         console.print(view.reason, markup=False, soft_wrap=True)
     table = Table("UTC", "took", "attempts", "step", "")
-    for step in story.steps:
+    for step in details.steps:
         table.add_row(
             f"{step.started_at:%H:%M:%S}",
             lasted((step.finished_at - step.started_at).total_seconds()),
@@ -124,3 +125,13 @@ def _state(view: ReplacementView) -> str:
     if view.waiting_for:
         return WAITS.get(view.waiting_for, f"waits for {view.waiting_for}")
     return "no end recorded"
+
+
+def print_verification(found: Remembered) -> None:
+    """Print each problem of the hash chain, a summary, and the hash of the last event."""
+    console = Console(soft_wrap=True, highlight=False)
+    for problem in found.problems:
+        console.print(problem, markup=False)
+    verdict = f"{len(found.problems)} problems" if found.problems else "the chain is intact"
+    console.print(f"{found.runs} runs, {found.events} events: {verdict}", markup=False)
+    console.print(f"head {found.head}", markup=False)

@@ -18,7 +18,7 @@ from rich.markup import escape
 from rich.spinner import Spinner
 from rich.text import Text
 
-from replace_etcd.cli.plan_view import print_plan_to_approve
+from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.temporal.answer_commands import ANSWERS, command

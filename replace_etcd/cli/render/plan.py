@@ -11,6 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, Check, DrainedPod, Plan, Verdict
 from replace_etcd.models.result import Progress
@@ -135,3 +136,11 @@ def _print_drain(console: Console, pods: Sequence[DrainedPod]) -> None:
         )
     console.print(table)
     console.print()
+
+
+def print_doctor_report(report: DoctorReport | None, checks: list[Check]) -> None:
+    """Print the checks of `doctor`, and which worker took part in them."""
+    console = Console(highlight=False)
+    print_checks(console, checks)
+    if report:
+        console.print(f"checked by the worker {report.version} on {report.host}", markup=False)

@@ -11,13 +11,12 @@ import sys
 import pytest
 import typer
 
-from replace_etcd.cli import running
-from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.cli.exits import CliError, Exit, run_command
 
 
 def exit_code(work: object) -> int:
     with pytest.raises(typer.Exit) as ended:
-        running.run(work)  # type: ignore[arg-type]
+        run_command(work)  # type: ignore[arg-type]
     return int(ended.value.exit_code)
 
 
@@ -77,7 +76,7 @@ def test_work_that_ends_well_after_a_signal_keeps_its_code() -> None:
 def test_the_third_signal_ends_at_once() -> None:
     program = """
 import asyncio, os, signal
-from replace_etcd.cli import running
+from replace_etcd.cli.exits import run_command
 
 async def work() -> int:
     for _ in range(3):
@@ -88,7 +87,7 @@ async def work() -> int:
         except asyncio.CancelledError:
             print("never ends", flush=True)
 
-running.run(work())
+run_command(work())
 """
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=30, check=False)
     assert ended.returncode == 130

@@ -7,7 +7,9 @@ from typing import Annotated
 
 import typer
 
-from replace_etcd.cli import lab_extra, options, running
+from replace_etcd.cli import options
+from replace_etcd.cli.commands.lab import require_lab
+from replace_etcd.cli.exits import run_command
 
 Replica = Annotated[
     str | None,
@@ -57,12 +59,12 @@ def demo(
     Exit code 0 only if the member was replaced, no write was lost, no
     healthy member restarted, and everything is as it was before.
     """
-    lab_extra.load()
-    from replace_etcd.cli.demo import play, programs  # noqa: PLC0415 - loaded when it runs
+    require_lab()
+    from replace_etcd.cli.commands.demo import programs, run  # noqa: PLC0415 - they import the lab
 
     lab = options.LabChoice(etcd, programs.control_plane(kubernetes), database_size, pod_management, shape)
     usual: options.FaultName = "hang" if shape == "bitnami" else "corrupt-wal"
-    chosen = play.DemoOptions(
+    chosen = run.DemoOptions(
         replica,
         fault or usual,
         lab,
@@ -72,4 +74,4 @@ def demo(
         default_control_plane=kubernetes is None,
         json_file=json_file,
     )
-    running.run(play.run_demo(chosen), on_interrupt="interrupted; stopping everything")
+    run_command(run.run_demo(chosen), on_interrupt="interrupted; stopping everything")

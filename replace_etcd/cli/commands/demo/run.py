@@ -18,13 +18,13 @@ from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
-from replace_etcd.cli.commands.follow import follow
+from replace_etcd.cli.commands.demo import programs, report
+from replace_etcd.cli.commands.demo.system import DemoSystem, running_system
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
-from replace_etcd.cli.demo import programs, report
-from replace_etcd.cli.demo.system import DemoSystem, running_system
 from replace_etcd.cli.exits import CliError, Exit, exit_code
+from replace_etcd.cli.follow import follow
 from replace_etcd.cli.options import DrainModeName, FaultName, LabChoice, PdbModeName
-from replace_etcd.cli.views import Narrator, ProgressView
+from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 

@@ -17,9 +17,9 @@ from lab.options import LabOptions
 from lab.processes import Component
 from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
-from replace_etcd.cli.demo.worker import worker_process
+from replace_etcd.cli.commands.demo.worker import worker_process
 from replace_etcd.cli.exits import CliError, Exit
-from replace_etcd.cli.views import Narrator
+from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption, data_converter
 

@@ -1,0 +1,124 @@
+"""The entry point of `replace-etcd`, and the list of its commands.
+
+The module of a command is imported only when that command is used. `replace-etcd --help` needs only the summaries
+below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from importlib import import_module
+from typing import Any, NamedTuple
+
+import typer
+from typer.core import TyperCommand
+
+from replace_etcd.cli.render.help import App, PlainGroup, Row
+from replace_etcd.runtime.process import run_and_exit
+
+
+class Command(NamedTuple):
+    """Where a command is defined, and its line in `replace-etcd --help`."""
+
+    source: str
+    """`module:name` in the package `commands`; the name is a function, or an `App` with subcommands."""
+    summary: str
+
+
+SECTIONS = {
+    "Replace": {
+        "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),
+        "start": Command("start:start", "Replace one failed etcd member, or all failed members."),
+        "take-over": Command("take_over:take_over", "Clean up after a replacement that no longer runs."),
+    },
+    "Answer a running replacement": {
+        "approve": Command("answer:approve", "Approve the plan of a replacement that waits for approval."),
+        "decline": Command("answer:decline", "Decline the plan; the replacement ends and changes nothing."),
+        "resolve": Command("answer:resolve", "Retry or abandon a held replacement."),
+        "abort": Command("answer:abort", "Stop a replacement, and roll it back if that is possible."),
+        "confirm-node-down": Command(
+            "answer:confirm_node_down", "Confirm that the machine of the failed member is off."
+        ),
+    },
+    "Inspect": {
+        "watch": Command("status:watch", "Follow a replacement until it ends."),
+        "status": Command("status:status", "Show the current state or the outcome of a replacement."),
+        "list": Command("list:list_replacements", "List the replacements that Temporal still retains."),
+        "doctor": Command("doctor:doctor", "Check Temporal, the worker and the worker's permissions."),
+        "discover": Command("discover:discover", "List the etcd StatefulSets, and which are supported."),
+        "survey": Command("survey:survey", "List every etcd cluster with the health of its members."),
+        "audit": Command("audit:app", "Show who requested and approved each replacement, and its outcome."),
+    },
+    "Try it on this machine": {
+        "demo": Command("demo:demo", "Destroy an etcd member of a lab and replace it."),
+        "lab": Command("lab:app", "Run an admin cluster with a real three-member etcd."),
+    },
+    "Serve": {
+        "api": Command("api:app", "Serve the HTTP API for incident tooling until Ctrl-C or SIGTERM."),
+    },
+}
+COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
+
+
+class _LazyCommands(Mapping[str, Any]):
+    """The commands by name. Looking up a command imports its module."""
+
+    def __getitem__(self, name: str) -> Any:
+        module, _, attribute = COMMANDS[name].source.partition(":")
+        definition = getattr(import_module(f"replace_etcd.cli.commands.{module}"), attribute)
+        parent = App()
+        if isinstance(definition, App):
+            parent.add_typer(definition, name=name)
+        else:
+            parent.command(name)(definition)
+        return typer.main.get_group(parent).commands[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(COMMANDS)
+
+    def __len__(self) -> int:
+        return len(COMMANDS)
+
+
+class _LazyGroup(PlainGroup):
+    """The top-level group. Its help and the completion of command names use the summaries, and import no command."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self.commands = _LazyCommands()  # type: ignore[assignment]
+
+    def command_rows(self) -> list[tuple[str, Row]]:
+        return [
+            (heading, (name, command.summary))
+            for heading, section in SECTIONS.items()
+            for name, command in section.items()
+        ]
+
+    def shell_complete(self, ctx: Any, incomplete: str) -> Any:
+        summaries = [TyperCommand(name, help=command.summary) for name, command in COMMANDS.items()]
+        ctx.command = PlainGroup(commands=summaries)  # Typer reads the subcommands from the context
+        try:
+            return super().shell_complete(ctx, incomplete)
+        finally:
+            ctx.command = self
+
+
+app = App(cls=_LazyGroup, name="replace-etcd", no_args_is_help=True)
+
+
+@app.callback()
+def _describe() -> None:
+    """Replaces a failed etcd member of a kubeception user cluster, as a durable Temporal workflow.
+
+    Begin with plan, which changes nothing. Then start the replacement, watch it,
+    and answer if it waits for a decision.
+
+    Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
+    3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or
+    interrupted; 130 Ctrl-C (a replacement that has started continues).
+    """
+
+
+def main() -> None:
+    """The entry point of the script `replace-etcd`."""
+    run_and_exit(app)

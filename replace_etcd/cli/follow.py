@@ -1,0 +1,62 @@
+"""Follows a run until it ends and prints its progress, for `start --watch`, `watch` and `demo`."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NoReturn
+
+from temporalio.service import RPCError
+
+from replace_etcd.cli.connection import retry_during_outage
+from replace_etcd.cli.exits import exit_code, print_message
+from replace_etcd.cli.render import json_output
+from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.render.replacements import print_ending
+from replace_etcd.temporal import replacements
+
+POLL_SECONDS = 0.3
+
+
+async def follow(run: replacements.Handle, view: ProgressView) -> replacements.Ending:
+    """Print each step when it is finished; return how the run ended."""
+    end = retry_during_outage(run, lambda: replacements.ending(run), view.say)
+    tasks = {asyncio.create_task(end), asyncio.create_task(_poll(run, view))}
+    try:
+        (first, *_), _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        ending: replacements.Ending = first.result()  # the other one can only fail
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+    if ending.result is not None:
+        view.finished(ending.result.steps)
+    return ending
+
+
+async def _poll(run: replacements.Handle, view: ProgressView) -> NoReturn:
+    while True:
+        try:
+            progress, attempt = await replacements.progress_and_attempt(run)
+        except RPCError:
+            pass  # if Temporal stays unreachable, waiting for the end reports it
+        else:
+            view.update(progress, attempt)
+        await asyncio.sleep(POLL_SECONDS)
+
+
+async def follow_to_exit_code(run: replacements.Handle, narrator: Narrator, *, as_json: bool) -> int:
+    """Follow the run, print its outcome, and return the exit code of that."""
+    with ProgressView(narrator, workflow_id=run.id) as view:
+        ending = await follow(run, view)
+    if as_json:
+        json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))
+    else:
+        print_ending(narrator.console, ending)
+    return report_ending(ending)
+
+
+def report_ending(ending: replacements.Ending) -> int:
+    """Print why a run ended without an outcome; return the exit code."""
+    if ending.outcome is None:
+        print_message(ending.reason)
+    return exit_code(ending)
