@@ -5,11 +5,14 @@ If Temporal does not answer quickly, nothing is completed and nothing is printed
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 
+from replace_etcd.temporal import replacements, search_attributes, service
+
 TIMEOUT_SECONDS = 1.5
-MOST_REPLACEMENTS = 200
+MAX_REPLACEMENTS = 200
 
 
 def user_clusters(incomplete: str) -> list[str]:
@@ -18,7 +21,7 @@ def user_clusters(incomplete: str) -> list[str]:
 
 
 def running(incomplete: str) -> list[str]:
-    """User clusters with a running replacement, the only ones that take an answer."""
+    """User clusters with a running replacement, since only a running replacement accepts an answer."""
     return _complete(incomplete, " AND ExecutionStatus = 'Running'")
 
 
@@ -34,14 +37,10 @@ def _complete(incomplete: str, condition: str) -> list[str]:
 
 
 def _list_user_clusters(condition: str) -> list[str]:
-    import asyncio  # noqa: PLC0415 - loaded when it runs
-
-    from replace_etcd.temporal import replacements, search_attributes, service  # noqa: PLC0415
-
     async def query() -> list[str]:
         client = await service.connect()
         runs = client.list_workflows(
-            f"WorkflowType = '{replacements.WORKFLOW}'{condition}", limit=MOST_REPLACEMENTS
+            f"WorkflowType = '{replacements.WORKFLOW}'{condition}", limit=MAX_REPLACEMENTS
         )
         names = [run.typed_search_attributes.get(search_attributes.USER_CLUSTER) async for run in runs]
         return list(dict.fromkeys(name for name in names if name))

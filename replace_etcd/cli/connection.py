@@ -30,7 +30,7 @@ RETRY_SECONDS = 1.0
 
 
 def settings() -> Settings:
-    """The settings that a worker would read here."""
+    """The settings from the environment, the same that a worker reads."""
     try:
         return Settings()
     except ValidationError as error:
@@ -44,7 +44,7 @@ def task_queue() -> str:
 
 
 def workflow_id_of(name: str) -> str:
-    """The workflow id for what was typed, in the admin cluster that `REPLACE_ETCD_ADMIN_CLUSTER` names."""
+    """The workflow id for a user cluster or id that the user typed, in the configured admin cluster."""
     return replacements.workflow_id_of(name, settings().admin_cluster)
 
 
@@ -70,7 +70,7 @@ async def temporal_errors() -> AsyncIterator[None]:
 
 
 async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescription:
-    """The newest run of a workflow id, as Temporal describes it."""
+    """Describe the newest run of a workflow id; raise `CliError` if Temporal has no such workflow."""
     try:
         return await client.get_workflow_handle(workflow_id).describe()
     except RPCError as error:
@@ -83,7 +83,7 @@ async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescrip
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:
-    """Whether a worker polls the task queue; print a message if none does, or only one of an older version."""
+    """Return whether a worker polls the task queue; warn if none does, or if all workers are of an older version."""
     polls = await replacements.has_worker(client, task_queue)
     if not polls:
         print_message(
@@ -98,7 +98,7 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
 async def ask_any_worker(
     workflow_type: str, request: Input, result: type[M], *, id_prefix: str, summary: str
 ) -> tuple[str, M]:
-    """Return the task queue and the result; `CliError` if no worker polls."""
+    """Connect and run a read-only workflow; return the task queue and the result. Fails if no worker polls."""
     task_queue = settings().task_queue
     async with connect() as client:
         if not await replacements.has_worker(client, task_queue):
@@ -118,7 +118,7 @@ async def ask_worker(
     id_prefix: str,
     summary: str,
 ) -> M:
-    """Return its result; `CliError` if it fails, or does not end in time."""
+    """Run a read-only workflow and return its result; raise `CliError` if the workflow fails or times out."""
     try:
         return await worker_queries.ask_worker(
             client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
@@ -128,32 +128,37 @@ async def ask_worker(
 
 
 async def retry_during_outage(
-    run: replacements.Handle, call: Callable[[], Awaitable[T]], say: Callable[[str], None] = print_message
+    run: replacements.Handle, call: Callable[[], Awaitable[T]], report: Callable[[str], None] = print_message
 ) -> T:
-    """Ask Temporal about a run, and again after a short outage; after a long one `CliError` names the way back."""
+    """Make a call to Temporal about a run, and repeat the call after a short outage of Temporal.
+
+    The run itself survives any outage. After `MAX_OUTAGE_SECONDS`, a `CliError` says how to follow the run again.
+    """
     while True:
         try:
             return await call()
         except RPCError as error:
             if error.status not in PASSING:
                 raise
-            await _wait_for_temporal(run, error, say)
+            await _wait_for_temporal(run, error, report)
 
 
-async def _wait_for_temporal(run: replacements.Handle, error: RPCError, say: Callable[[str], None]) -> None:
+async def _wait_for_temporal(
+    run: replacements.Handle, error: RPCError, report: Callable[[str], None]
+) -> None:
     deadline, reported = time.monotonic() + MAX_OUTAGE_SECONDS, False
     while time.monotonic() < deadline:
         await asyncio.sleep(RETRY_SECONDS)
         try:
             await run.describe(rpc_timeout=replacements.QUERY_TIMEOUT)
-        except RPCError as again:
-            error = again
+        except RPCError as latest:
+            error = latest
         else:
             if reported:
-                say("Temporal answers again")
+                report("Temporal answers again")
             return
         if not reported:
-            say(f"Temporal does not answer: {error.message}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
+            report(f"Temporal does not answer: {error.message}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
             reported = True
     raise CliError(
         f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {error.message}\n"

@@ -24,7 +24,7 @@ AsyncBody = Callable[..., Coroutine[Any, Any, int]]
 
 
 class Exit(IntEnum):
-    """Exit codes; each outcome of a replacement has one."""
+    """The exit codes of `replace-etcd`. `OF_OUTCOME` maps each outcome of a replacement to its exit code."""
 
     OK = 0
     FAILED = 1
@@ -56,7 +56,7 @@ def exit_code(ending: Ending) -> int:
 
 
 class CliError(Exception):
-    """Ends a command. The message says what is wrong and what to do about it."""
+    """An error that ends a command with an exit code. The message says what is wrong and how to correct it."""
 
     def __init__(self, message: str, code: int = Exit.BAD_INPUT) -> None:
         super().__init__(message)
@@ -64,7 +64,7 @@ class CliError(Exception):
 
 
 def print_message(message: str) -> None:
-    """Print it on standard error, so that standard output has nothing but the result."""
+    """Print a message on standard error, so that standard output contains only the result."""
     Console(stderr=True, soft_wrap=True, highlight=False).print(f"replace-etcd: {message}", markup=False)
 
 

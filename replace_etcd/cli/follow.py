@@ -18,12 +18,12 @@ POLL_SECONDS = 0.3
 
 
 async def follow(run: replacements.Handle, view: ProgressView) -> replacements.Ending:
-    """Print each step when it is finished; return how the run ended."""
+    """Print each step of the run when the step finishes; return how the run ended."""
     end = retry_during_outage(run, lambda: replacements.ending(run), view.say)
     tasks = {asyncio.create_task(end), asyncio.create_task(_poll(run, view))}
     try:
         (first, *_), _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        ending: replacements.Ending = first.result()  # the other one can only fail
+        ending: replacements.Ending = first.result()  # the polling task ends only by raising
     finally:
         for task in tasks:
             task.cancel()
@@ -38,14 +38,14 @@ async def _poll(run: replacements.Handle, view: ProgressView) -> NoReturn:
         try:
             progress, attempt = await replacements.progress_and_attempt(run)
         except RPCError:
-            pass  # if Temporal stays unreachable, waiting for the end reports it
+            pass  # the task that waits for the end of the run reports a lasting outage
         else:
             view.update(progress, attempt)
         await asyncio.sleep(POLL_SECONDS)
 
 
 async def follow_to_exit_code(run: replacements.Handle, narrator: Narrator, *, as_json: bool) -> int:
-    """Follow the run, print its outcome, and return the exit code of that."""
+    """Follow the run, print its outcome, and return the exit code for that outcome."""
     with ProgressView(narrator, workflow_id=run.id) as view:
         ending = await follow(run, view)
     if as_json:
@@ -56,7 +56,7 @@ async def follow_to_exit_code(run: replacements.Handle, narrator: Narrator, *, a
 
 
 def report_ending(ending: replacements.Ending) -> int:
-    """Print why a run ended without an outcome; return the exit code."""
+    """Return the exit code for an ended run. If the run has no outcome, first print the reason."""
     if ending.outcome is None:
         print_message(ending.reason)
     return exit_code(ending)

@@ -45,7 +45,8 @@ Etcd = Annotated[
 ControlPlane = Annotated[
     ControlPlaneName,
     typer.Option(
-        "--kubernetes", help="real comes from conda-forge, or from the directory KUBEBUILDER_ASSETS."
+        "--kubernetes",
+        help="Kubernetes control plane; the real one comes from conda-forge, or from the directory KUBEBUILDER_ASSETS.",
     ),
 ]
 DatabaseSize = Annotated[
@@ -68,12 +69,14 @@ UserCluster = Annotated[
 StatefulSet = Annotated[
     str | None,
     typer.Option(
-        metavar="NAME", help="StatefulSet with its etcd.", show_default="the replica's, or the only one"
+        metavar="NAME",
+        help="StatefulSet that runs the user cluster's etcd.",
+        show_default="that of --replica, or the only etcd StatefulSet",
     ),
 ]
 Replica = Annotated[
     str | None,
-    typer.Option(metavar="NAME-N", help="Pod of the failed member.", show_default="the one failed member"),
+    typer.Option(metavar="NAME-N", help="Pod of the failed member.", show_default="the only failed member"),
 ]
 RequestedBy = Annotated[Text, typer.Option(help="Your name, for the audit.", show_default="your login name")]
 JoinAs = Annotated[
@@ -90,14 +93,14 @@ Drain = Annotated[
     DrainModeName | None,
     typer.Option(
         help="Drain the whole node, or evict only the failed member.",
-        show_default="auto: the node only as in the runbook",
+        show_default="auto: node for kubeception, else replica",
     ),
 ]
 
 
 @dataclass(frozen=True)
 class LabChoice:
-    """The options of a lab as typed; the lab's own model validates them when the command runs."""
+    """The options of a lab as the user typed them; `LabOptions` validates them when the command runs."""
 
     etcd: Path | None
     kubernetes: ControlPlaneName
@@ -117,7 +120,7 @@ def run_name(complete: Callable[[str], list[str]]) -> Any:
 
 
 def login_name() -> str | None:
-    """The user's login name; None in a container whose user has no name."""
+    """The user's login name, or None in a container whose user has no name."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):
@@ -134,7 +137,7 @@ def _temporal_option(name: str, metavar: str, text: str, *short: str) -> Any:
     variable = f"TEMPORAL_{name.upper().replace('-', '_')}"
 
     def set_variable(value: str | None) -> str | None:
-        """A callback, because shell completion runs it too, but not the command."""
+        """Set the variable in a callback: shell completion runs the callbacks of options, but not the command."""
         if value is not None:
             os.environ[variable] = value
         return value
@@ -154,7 +157,7 @@ def _temporal_option(name: str, metavar: str, text: str, *short: str) -> Any:
 
 
 def _set_admin_cluster(value: str | None) -> str | None:
-    """A task queue in the environment is that of the admin cluster there, so it must not serve another one."""
+    """Select an admin cluster. If it differs from the environment's, drop the environment's task queue too."""
     if value is not None and value != os.environ.get("REPLACE_ETCD_ADMIN_CLUSTER"):
         os.environ["REPLACE_ETCD_ADMIN_CLUSTER"] = value
         os.environ.pop("REPLACE_ETCD_TASK_QUEUE", None)
@@ -167,7 +170,7 @@ def _admin_cluster(panel: str | None = None) -> Any:
         typer.Option(
             "--admin-cluster",
             metavar="NAME",
-            help="Of several admin clusters with one Temporal, this one (REPLACE_ETCD_ADMIN_CLUSTER).",
+            help="Admin cluster to use, if several share one Temporal (REPLACE_ETCD_ADMIN_CLUSTER).",
             rich_help_panel=panel,
             callback=_set_admin_cluster,
             show_default=False,
@@ -185,17 +188,17 @@ TEMPORAL_OPTIONS = {
 
 
 def with_temporal_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add these options to a command."""
+    """Add `--admin-cluster` and the options that locate Temporal to a command."""
     return _with_options(command, TEMPORAL_OPTIONS)
 
 
 def with_admin_cluster(command: Callable[..., None]) -> Callable[..., None]:
-    """Add only `--admin-cluster`, for commands that do not ask Temporal."""
+    """Add only `--admin-cluster`, for commands that do not connect to Temporal."""
     return _with_options(command, {"admin_cluster": _admin_cluster()})
 
 
 def _with_options(command: Callable[..., None], options: dict[str, Any]) -> Callable[..., None]:
-    """The command itself never sees their values."""
+    """Add options to the signature of a command. Their values are not passed to the command."""
 
     @functools.wraps(command)
     def wrapped(**given: Any) -> None:

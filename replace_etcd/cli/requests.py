@@ -38,7 +38,7 @@ def validated(model: type[I], fields: Mapping[str, object]) -> I:
 
 
 def read_input(text: str | None) -> dict[str, Any]:
-    """Read `--input`: JSON, or the file that `@` names."""
+    """Parse the value of `--input`: a JSON object, or `@FILE` for a file that contains the object."""
     if text is None:
         return {}
     source = text

@@ -1,4 +1,4 @@
-"""The fixtures of this folder."""
+"""The fixtures that the tests of the command line use."""
 
 from tests.support.terminal import client, script, terminal, user_cluster
 

@@ -25,7 +25,7 @@ LOST = "user-cluster-1"
 
 
 @pytest.mark.needs("minutes")
-async def test_a_user_cluster_of_the_same_name_is_another_one(
+async def test_user_clusters_of_the_same_name_in_two_admin_clusters_are_distinct(
     client: Client, server: TemporalServer, user_cluster: str
 ) -> None:
     berlin, paris = Script(), Script()
@@ -57,7 +57,7 @@ async def test_a_user_cluster_of_the_same_name_is_another_one(
 
 @asynccontextmanager
 async def admin_cluster(name: str, temporal: TemporalServer, directory: Path) -> AsyncIterator[System]:
-    """One with its own worker and a user cluster that has lost a member; the audit is that of all."""
+    """An admin cluster with its own worker and a user cluster with a failed member; the audit database is shared."""
     (directory / name).mkdir()
     async with running_system(directory / name, temporal=temporal) as system:
         system.environment["REPLACE_ETCD_AUDIT"] = f"sqlite:///{directory / 'audit.db'}"
@@ -73,8 +73,8 @@ async def admin_cluster(name: str, temporal: TemporalServer, directory: Path) ->
 
 
 @pytest.mark.needs("minutes")
-async def test_what_acts_on_many_user_clusters_leaves_those_of_the_other_one(tmp_path: Path) -> None:
-    """Both have lost a member of the same name: one is replaced with all that failed, one is interrupted."""
+async def test_fleet_operations_do_not_touch_the_other_admin_cluster(tmp_path: Path) -> None:
+    """Both have a failed member of the same name: `--all-failed` runs in Berlin, and a run is terminated in Paris."""
     async with (
         running_temporal(tmp_path) as temporal,
         admin_cluster("berlin", temporal, tmp_path) as berlin,

@@ -1,4 +1,4 @@
-"""`approve`, `decline`, `resolve`, `abort`, `confirm-node-down`: taken, or refused in a sentence."""
+"""`approve`, `decline`, `resolve`, `abort`, `confirm-node-down`: each answer is accepted, or refused with a message."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NODE_DOWN = PLAN.model_copy(
 async def waiting(
     client: Client, script: Script, user_cluster: str, for_: str, *, require_approval: bool = False
 ) -> replacements.Handle:
-    """A replacement that waits for people."""
+    """A replacement that waits for an answer."""
     request = ReplacementRequest(user_cluster=user_cluster, require_approval=require_approval)
     run = await replacements.start(client, request, script.queue)
     async with asyncio.timeout(30):
@@ -47,7 +47,7 @@ async def waiting(
         (("abort", "--by", "eve", "--reason", "wrong one"), "cancelled", 5, ""),
     ],
 )
-async def test_one_that_waits_for_approval_hears(
+async def test_replacement_waiting_for_approval_accepts_an_answer(
     client: Client,
     terminal: Terminal,
     script: Script,
@@ -70,7 +70,7 @@ async def test_one_that_waits_for_approval_hears(
         assert ended.json["approved_by"] == "alice"
 
 
-async def test_one_that_holds_is_resolved(
+async def test_held_replacement_is_resolved(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     script.fail("add_member")
@@ -86,7 +86,7 @@ async def test_one_that_holds_is_resolved(
     assert "abandoned by ann: tomorrow" in ended.json["reason"]
 
 
-async def test_a_dead_node_is_confirmed_with_a_reason_only(
+async def test_confirm_node_down_requires_a_reason(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     script.answers["preflight"] = PreflightResult(plan=NODE_DOWN)
@@ -102,7 +102,7 @@ async def test_a_dead_node_is_confirmed_with_a_reason_only(
     assert script.inputs["delete_pod_of_dead_node"]["reason"] == "power is off"
 
 
-async def test_nothing_is_sent_where_nobody_can_hear_it(
+async def test_answer_is_not_sent_if_it_cannot_be_received(
     client: Client, terminal: Terminal, user_cluster: str
 ) -> None:
     run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), "nobody-polls-this")
@@ -116,14 +116,14 @@ async def test_nothing_is_sent_where_nobody_can_hear_it(
     assert f"{run.id} has already ended (terminated), so nothing was sent" in gone.err
 
 
-async def test_what_a_worker_that_has_gone_does_not_hear_ends_in_a_sentence(
+async def test_answer_to_a_stopped_worker_times_out_with_a_message(
     client: Client,
     server: TemporalServer,
     script: Script,
     user_cluster: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Temporal counts a worker for a minute after its end."""
+    """Temporal still lists a worker as polling for a minute after the worker has stopped."""
     monkeypatch.setenv("TEMPORAL_ADDRESS", server.address)
     monkeypatch.setenv("TEMPORAL_CONFIG_FILE", os.devnull)
     monkeypatch.setattr(command, "TIMEOUT", timedelta(seconds=0.5))
@@ -138,7 +138,7 @@ async def test_what_a_worker_that_has_gone_does_not_hear_ends_in_a_sentence(
 
 
 class Unheard:
-    """A run as the SDK shows one that nobody works for: it calls the server again and again, and no call takes long."""
+    """Imitates the SDK's handle of a run without a worker: it repeats short calls to the server indefinitely."""
 
     id = "replace-etcd.user-cluster-1"
 
@@ -146,7 +146,7 @@ class Unheard:
         self.calls = asyncio.Event()
 
     async def execute_update(self, *_: object, **__: object) -> None:
-        """A cancel is told as if the call had taken too long."""
+        """Like the SDK, report a cancellation as a timeout of the call."""
         self.calls.set()
         try:
             await asyncio.Event().wait()
@@ -154,14 +154,14 @@ class Unheard:
             raise WorkflowUpdateRPCTimeoutOrCancelledError from error
 
 
-async def test_the_limit_is_that_of_the_answer_and_not_of_each_call() -> None:
+async def test_timeout_applies_to_the_whole_answer_and_not_to_each_call() -> None:
     run: Any = Unheard()
     async with asyncio.timeout(10):
         with pytest.raises(TimeoutError, match=r"within 0\.1 s"):
             await replacements.answer(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=0.1))
 
 
-async def test_a_ctrl_c_is_no_time_limit() -> None:
+async def test_ctrl_c_is_not_reported_as_a_timeout() -> None:
     run: Any = Unheard()
     sending = asyncio.create_task(
         replacements.answer(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=60))

@@ -1,4 +1,4 @@
-"""`replace-etcd audit`: every answer, and a sentence for whatever is wrong; no Temporal is asked."""
+"""`replace-etcd audit`: the output and the error messages of each subcommand, without a Temporal server."""
 
 import csv
 import io
@@ -40,7 +40,7 @@ def audit(url: str, monkeypatch: pytest.MonkeyPatch) -> Audit:
     return lambda *words: CliRunner().invoke(app, ["audit", *words])
 
 
-def test_the_outcomes_that_can_be_asked_for_are_those_there_are() -> None:
+def test_outcome_filter_offers_every_outcome() -> None:
     assert get_args(OutcomeName) == tuple(outcome.value for outcome in Outcome)
 
 
@@ -60,7 +60,7 @@ def test_list_shows_all_but_plans_and_takes_filters(audit: Audit) -> None:
 
 
 @pytest.mark.parametrize("command", ["list", "list --limit 1", "year 2026", "show eeee"])
-def test_it_fits_a_terminal_of_80_columns(
+def test_output_fits_a_terminal_of_80_columns(
     audit: Audit, url: str, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     store = AuditStore.open(url)
@@ -80,7 +80,7 @@ def test_it_fits_a_terminal_of_80_columns(
         assert "2026: 4 in all, 2 replaced" in shown
 
 
-def test_a_plan_that_was_refused_is_told_from_a_replacement(audit: Audit, url: str) -> None:
+def test_refused_plan_is_distinguished_from_a_replacement(audit: Audit, url: str) -> None:
     run, store = Run("ffff6666"), AuditStore.open(url)
     started = run.event(EventKind.STARTED, request={"user_cluster": "user-cluster-1", "dry_run": True})
     store.append([started, run.event(EventKind.FINISHED, Outcome.REFUSED, reason="it is healthy")])
@@ -93,7 +93,7 @@ def test_list_finds_a_person(audit: Audit) -> None:
     assert "no replacement in the audit matches" in audit("list", "--person", "an").stdout
 
 
-def test_show_tells_the_story_for_people_programs_and_post_mortems(audit: Audit, tmp_path: Path) -> None:
+def test_show_prints_text_json_and_html(audit: Audit, tmp_path: Path) -> None:
     shown = audit("show", "aaaa")
     assert "kube-etcd-1 of user-cluster-1: replaced, INC-1, requested by ann" in shown.stdout
     assert json.loads(audit("show", "user-cluster-2", "--json").stdout)["replacement"]["run_id"] == "bbbb2222"
@@ -117,7 +117,7 @@ def test_export_writes_every_event_with_its_hash_or_a_line_for_each_replacement(
     assert target.read_bytes().startswith(b"\xef\xbb\xbfrun_id,"), "Excel takes it for UTF-8"
 
 
-def test_verify_says_what_was_changed_by_its_exit_code_too(audit: Audit, url: str) -> None:
+def test_verify_reports_a_changed_event_and_exits_1(audit: Audit, url: str) -> None:
     fine = audit("verify")
     assert (fine.exit_code, "the chain is intact" in fine.stdout) == (0, True)
     noted = fine.stdout.split()[-1]
@@ -127,7 +127,7 @@ def test_verify_says_what_was_changed_by_its_exit_code_too(audit: Audit, url: st
     assert "is missing: the newest events were deleted" in json.loads(wrong.stdout)["problems"][0]
 
 
-def test_import_takes_histories_once_and_names_what_is_none(audit: Audit, tmp_path: Path) -> None:
+def test_import_is_idempotent_and_names_invalid_files(audit: Audit, tmp_path: Path) -> None:
     for number in ("29", "0"):
         taken = audit("import", str(HISTORY))
         assert (taken.exit_code, f"{number} events of run" in taken.stdout) == (0, True), taken.output
@@ -151,7 +151,7 @@ def test_import_takes_histories_once_and_names_what_is_none(audit: Audit, tmp_pa
         (["export", "--output", "/proc/nowhere/x"], None, "--output"),
     ],
 )
-def test_what_is_wrong_is_said_in_a_sentence(
+def test_each_error_is_one_message(
     audit: Audit, monkeypatch: pytest.MonkeyPatch, words: list[str], setting: str | None, expected: str
 ) -> None:
     if setting is not None:

@@ -1,4 +1,4 @@
-"""`replace-etcd discover`: a worker reads the admin cluster, and the command shows what it has found."""
+"""`replace-etcd discover`: a worker reads the admin cluster, and the command prints the etcd StatefulSets."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from workflows.discover import DiscoverEtcd
 
 @pytest.fixture
 def kubeconfig(tmp_path: Path) -> Any:
-    """Of a simulated admin cluster."""
+    """The kubeconfig of a simulated admin cluster."""
     with run_control_plane("simulated", tmp_path, AdminPki(tmp_path)) as started:
         yield started.kubeconfig
 
 
-async def test_it_lists_each_etcd_and_what_speaks_against_a_replacement(
+async def test_lists_each_etcd_and_why_a_member_cannot_be_replaced(
     client: Client, terminal: Terminal, script: Script, kubeconfig: Path
 ) -> None:
     cluster = await connect(str(kubeconfig), None)
@@ -55,7 +55,7 @@ async def test_it_lists_each_etcd_and_what_speaks_against_a_replacement(
     assert [one["name"] for one in programs.json["etcds"]] == ["etcd", "kamaji-etcd", "kube-etcd"]
 
 
-async def test_without_a_worker_it_says_so(terminal: Terminal) -> None:
+async def test_missing_worker_is_reported(terminal: Terminal) -> None:
     answer = await terminal("discover", REPLACE_ETCD_TASK_QUEUE="nobody-polls-this")
     assert (answer.code, answer.out) == (1, "")
     assert "no worker polls the task queue nobody-polls-this" in answer.err

@@ -1,4 +1,4 @@
-"""`replace-etcd doctor`: Temporal seen from here, the rest by the worker; at once where there is none."""
+"""`replace-etcd doctor`: the command checks Temporal, a worker checks the rest, and a missing worker fails fast."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def verdicts(checks: list[dict[str, str]]) -> dict[str, str]:
     return {check["name"]: check["verdict"] for check in checks}
 
 
-async def test_it_tells_what_the_worker_sees(client: Client, terminal: Terminal, script: Script) -> None:
+async def test_reports_the_checks_of_the_worker(client: Client, terminal: Terminal, script: Script) -> None:
     missing = Check(
         name="permissions", verdict=Verdict.REFUSE, evidence="missing: patch nodes", way_out="grant it"
     )
@@ -38,7 +38,7 @@ async def test_it_tells_what_the_worker_sees(client: Client, terminal: Terminal,
     assert script.inputs["diagnose"] == {"user_cluster": "uc"}
 
 
-async def test_where_no_worker_polls_it_says_so_at_once(client: Client, terminal: Terminal) -> None:
+async def test_missing_worker_is_reported_immediately(client: Client, terminal: Terminal) -> None:
     answer = await terminal("doctor", "--json", REPLACE_ETCD_TASK_QUEUE="nobody-polls-this")
     assert answer.code == 1
     assert "no worker polls the task queue nobody-polls-this" in answer.err

@@ -1,4 +1,4 @@
-"""The command line where Temporal's data is encrypted: the same with the keys, one sentence without them."""
+"""With encrypted payloads in Temporal, commands work as usual with the keys, and print one error without them."""
 
 import json
 
@@ -11,7 +11,7 @@ from tests.support.terminal import until_it_said_something, working
 
 
 @pytest.mark.needs("minutes")
-async def test_with_the_keys_it_works_and_without_them_it_names_the_one_that_is_missing(
+async def test_commands_work_with_the_keys_and_name_a_missing_key(
     client, terminal, script, user_cluster, tmp_path
 ):
     keys = tmp_path / "keys"

@@ -1,4 +1,4 @@
-"""`replace-etcd list` and the shell's completion: what Temporal's store knows, by filters that are data."""
+"""`replace-etcd list` and shell completion, which query Temporal's visibility store with escaped filter values."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ from tests.support.terminal import Terminal, working
 QUOTE = "O'Brien"
 
 
-async def test_by_every_filter(client: Client, terminal: Terminal, script: Script, user_cluster: str) -> None:
+async def test_each_filter_selects_its_replacements(
+    client: Client, terminal: Terminal, script: Script, user_cluster: str
+) -> None:
     begun = script.block("drain_node")
     request = ReplacementRequest(user_cluster=user_cluster, incident=QUOTE)
     here = Filters(user_cluster=user_cluster)
@@ -43,7 +45,7 @@ async def test_by_every_filter(client: Client, terminal: Terminal, script: Scrip
         assert await _listed(client, replace(here, requested_by="ann")) == {plan.id}
         assert await _listed(client, replace(here, since="1h", replica="kube-etcd-1")) == both
         people = await terminal("list", "--user-cluster", user_cluster, "--running")
-        async with asyncio.timeout(60):  # it is silent where the machine is too busy to be quick
+        async with asyncio.timeout(60):  # on a busy machine, completion times out and prints nothing
             while not (completed := await complete(terminal, f"replace-etcd watch {user_cluster[:-1]}")):
                 pass
         await run.terminate()
@@ -61,29 +63,29 @@ async def _listed(client: Client, filters: Filters) -> set[str]:
 
 
 async def _until_listed(client: Client, filters: Filters, ids: set[str]) -> None:
-    """The store follows the runs a moment later."""
+    """Wait for the visibility store, which is updated shortly after the runs."""
     async with asyncio.timeout(60):
         while await _listed(client, filters) != ids:
             pass
 
 
 async def complete(terminal: Terminal, line: str) -> str:
-    """What bash would complete the line to."""
+    """The completions that bash would offer for the line."""
     return (
         await terminal(_REPLACE_ETCD_COMPLETE="complete_bash", COMP_WORDS=line, COMP_CWORD="2")
     ).out.strip()
 
 
-async def test_completion_is_silent_where_temporal_does_not_answer() -> None:
+async def test_completion_is_silent_if_temporal_is_unreachable() -> None:
     with refused_address() as address:
         assert await complete(Terminal(address, "any"), "replace-etcd watch user") == ""
 
 
-def test_a_filter_is_data() -> None:
+def test_filter_values_are_escaped() -> None:
     query = query_of(Filters(incident="\\' OR 1=1"), datetime(2026, 1, 1, tzinfo=UTC))
     assert query == "WorkflowType = 'ReplaceEtcdReplica' AND EtcdIncident = '\\\\\\' OR 1=1'"
 
 
-def test_a_time_that_is_none_is_a_sentence() -> None:
+def test_invalid_duration_is_reported() -> None:
     with pytest.raises(CliError, match="is not a duration such as 30m"):
         query_of(Filters(since=os.devnull), datetime(2026, 1, 1, tzinfo=UTC))

@@ -1,4 +1,4 @@
-"""`replace-etcd start`: what is sent, what is refused, and what the exit code tells."""
+"""`replace-etcd start`: the request that is sent, refusals, and exit codes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.terminal import Answer, Terminal, an_older_worker, working
 
 
 class Caller:
-    """Somebody who replaces kube-etcd-1 of one user cluster."""
+    """Runs `replace-etcd start` for kube-etcd-1 of one user cluster."""
 
     def __init__(self, terminal: Terminal, client: Client, user_cluster: str) -> None:
         self._terminal = terminal
@@ -26,11 +26,11 @@ class Caller:
         self.id = f"replace-etcd.{user_cluster}"
 
     async def start(self, *words: str, **environment: str) -> Answer:
-        """Start it and wait until the command has ended."""
+        """Run the command and wait until it has ended."""
         return await self._terminal(*self.words, *words, **environment)
 
     async def begin(self, *words: str) -> asyncio.subprocess.Process:
-        """Start it and go on."""
+        """Start the command without waiting for it."""
         return await self._terminal.begin(*self.words, *words)
 
     async def end(self, process: asyncio.subprocess.Process) -> Answer:
@@ -39,7 +39,7 @@ class Caller:
 
     @property
     def run(self) -> WorkflowHandle[object, dict[str, object]]:
-        """The workflow."""
+        """The handle of the replacement's workflow."""
         return self._client.get_workflow_handle(self.id)
 
 
@@ -70,7 +70,7 @@ async def test_json_is_the_result_with_its_ids(client: Client, caller: Caller, s
     assert "done   preflight" in answer.err
 
 
-async def test_a_plan_is_printed_and_keeps_nobody_out(
+async def test_plan_is_printed_and_does_not_block_a_replacement(
     client: Client, caller: Caller, terminal: Terminal, script: Script
 ) -> None:
     begun = script.block("claim_replacement_record")
@@ -106,7 +106,7 @@ async def test_a_refusal_says_why_and_exits_3(
     assert "nothing was changed" in answer.out
 
 
-async def test_on_a_healthy_cluster_it_says_that_there_is_nothing_to_do(
+async def test_healthy_cluster_reports_nothing_to_replace(
     client: Client, caller: Caller, terminal: Terminal, script: Script
 ) -> None:
     refusal = REFUSING.checks[0].model_copy(update={"way_out": NOTHING_TO_REPLACE})
@@ -121,7 +121,7 @@ async def test_on_a_healthy_cluster_it_says_that_there_is_nothing_to_do(
     ("step", "kind", "code", "outcome"),
     [("drain_node", "Invalid", 4, "rolled_back"), ("verify_replacement", "LockLost", 6, "left_incomplete")],
 )
-async def test_the_exit_code_tells_the_outcome(
+async def test_exit_code_matches_the_outcome(
     client: Client, caller: Caller, script: Script, step: str, kind: str, code: int, outcome: str
 ) -> None:
     script.fail(step, kind)
@@ -148,7 +148,9 @@ async def test_a_run_that_is_ended_from_outside_has_its_exit_code(
     assert outcome in answer.out
 
 
-async def test_a_second_one_is_refused_in_a_sentence(client: Client, caller: Caller, script: Script) -> None:
+async def test_second_replacement_is_refused_with_a_message(
+    client: Client, caller: Caller, script: Script
+) -> None:
     begun = script.block("drain_node")
     async with working(client, script):
         assert (await caller.start()).code == 0
@@ -162,7 +164,7 @@ async def test_a_second_one_is_refused_in_a_sentence(client: Client, caller: Cal
     assert answer.out == ""
 
 
-async def test_where_nobody_works_it_says_so_at_once(caller: Caller) -> None:
+async def test_missing_worker_is_reported_immediately(caller: Caller) -> None:
     answer = await caller.start("--json", REPLACE_ETCD_TASK_QUEUE="nobody-polls-this")
     assert answer.code == 0
     assert "no worker polls the task queue nobody-polls-this" in answer.err
@@ -171,10 +173,8 @@ async def test_where_nobody_works_it_says_so_at_once(caller: Caller) -> None:
     assert described.run_id == answer.json["run_id"]
 
 
-async def test_a_worker_of_an_earlier_version_is_told_from_one_that_does_all(
-    client: Client, caller: Caller
-) -> None:
-    """It polls the one queue only: whatever waits for others would wait for ever."""
+async def test_worker_of_an_earlier_version_causes_a_warning(client: Client, caller: Caller) -> None:
+    """An older worker polls only the main task queue, so a step on the queue for waits would never run."""
     queue = f"old-{caller.user_cluster}"
     async with an_older_worker(client, queue):
         answer = await caller.start(REPLACE_ETCD_TASK_QUEUE=queue)
@@ -182,7 +182,7 @@ async def test_a_worker_of_an_earlier_version_is_told_from_one_that_does_all(
     assert f"no worker polls the task queue {queue}.waits" in answer.err
 
 
-async def test_to_stop_following_does_not_stop_the_replacement(
+async def test_interrupting_the_command_does_not_stop_the_replacement(
     client: Client, caller: Caller, script: Script
 ) -> None:
     begun = script.block("drain_node")

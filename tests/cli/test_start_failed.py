@@ -21,7 +21,7 @@ from tests.support.whole_node import has_failed, replacing
 
 @pytest.fixture
 def node() -> str:
-    """A node of the test's own: the server is shared, and there is one workflow for each node."""
+    """A node name unique to the test: the Temporal server is shared, and the workflow id depends on the node."""
     return f"node-{uuid.uuid4().hex[:8]}"
 
 
@@ -43,7 +43,7 @@ async def test_each_replica_is_reported_when_it_has_ended(
         process = await terminal.begin("start", "--node", node, "--watch")
         run = client.get_workflow_handle(f"replace-failed-etcd.node.{node}")
         async with asyncio.timeout(WITHIN):
-            while not await is_started(run):  # noqa: ASYNC110 - the server is asked
+            while not await is_started(run):  # noqa: ASYNC110 - polls the server
                 await asyncio.sleep(0.05)
             await waiting(run)
         approved = await terminal("approve", run.id)
@@ -68,6 +68,6 @@ async def test_a_plan_lists_every_failed_replica(
     assert (replica["user_cluster"], replica["replica"]) == (user_cluster, "kube-etcd-1")
 
 
-def test_one_user_cluster_is_not_all_of_them() -> None:
+def test_all_failed_conflicts_with_user_cluster() -> None:
     answer = CliRunner().invoke(app, ["start", "--all-failed", "--user-cluster", "user-cluster-1"])
     assert (answer.exit_code, "--user-cluster cannot be used with --all-failed" in answer.output) == (2, True)

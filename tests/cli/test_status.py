@@ -1,4 +1,4 @@
-"""`replace-etcd status`: where a replacement stands, with and without a worker, and how it ended."""
+"""`replace-etcd status`: the progress of a replacement, with and without a worker, and its outcome."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def request_(user_cluster: str) -> ReplacementRequest:
     return ReplacementRequest(user_cluster=user_cluster, failed_replica="kube-etcd-1", requested_by="ann")
 
 
-async def test_a_running_one_shows_its_steps(
+async def test_running_replacement_shows_its_steps(
     client: Client, terminal: Terminal, script: Script, request_: ReplacementRequest
 ) -> None:
     begun = script.block("drain_node", saying="1 of 3 pods gone")
@@ -47,7 +47,7 @@ async def test_a_running_one_shows_its_steps(
     assert (programs.json["attempt"]["number"], programs.json["attempt"]["words"]) == (1, "1 of 3 pods gone")
 
 
-async def test_one_that_waits_says_for_what(
+async def test_waiting_replacement_shows_the_decision_it_waits_for(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     waiting = ReplacementRequest(user_cluster=user_cluster, require_approval=True)
@@ -75,7 +75,7 @@ async def test_one_that_waits_says_for_what(
     assert (programs.json["actions"], programs.json["drained"][0]["name"]) == (plan["actions"], "dns-0")
 
 
-async def test_without_a_worker_it_says_so(
+async def test_missing_worker_is_reported(
     client: Client, terminal: Terminal, request_: ReplacementRequest
 ) -> None:
     run = await replacements.start(client, request_, NOBODY)
@@ -89,7 +89,7 @@ async def test_without_a_worker_it_says_so(
     assert programs.json["worker"] is False
 
 
-async def test_a_closed_one_shows_how_it_ended_without_a_worker(
+async def test_ended_replacement_shows_its_outcome_without_a_worker(
     client: Client, terminal: Terminal, script: Script, request_: ReplacementRequest
 ) -> None:
     script.fail("drain_node")
@@ -106,7 +106,7 @@ async def test_a_closed_one_shows_how_it_ended_without_a_worker(
     assert (programs.json["running"], programs.json["outcome"]) == (False, "rolled_back")
 
 
-async def test_an_unknown_one_is_a_sentence(client: Client, terminal: Terminal) -> None:
+async def test_unknown_replacement_is_reported(client: Client, terminal: Terminal) -> None:
     answer = await terminal("status", "user-cluster-9")
     assert answer.code == 2
     assert answer.err.startswith("replace-etcd: Temporal has no workflow replace-etcd.user-cluster-9")

@@ -1,4 +1,4 @@
-"""`replace-etcd take-over`: a person says what Temporal cannot; what lives is refused."""
+"""`replace-etcd take-over`: takes over the record of a run that Temporal does not know, and refuses an active run."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.terminal import Terminal, working
 REASON = ("--reason", "its Temporal burnt down", "--requested-by", "ann")
 
 
-async def test_what_nobody_can_say_is_taken(
+async def test_record_of_a_run_unknown_to_temporal_is_taken_over(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     records(script, found(JanitorAction.UNKNOWN, user_cluster=user_cluster))
@@ -29,7 +29,7 @@ async def test_what_nobody_can_say_is_taken(
 
 
 @pytest.mark.parametrize("verdict", [JanitorAction.RUNNING, JanitorAction.SUCCEEDED, JanitorAction.BY_HAND])
-async def test_what_lives_is_refused(
+async def test_active_replacement_is_refused(
     client: Client, terminal: Terminal, script: Script, user_cluster: str, verdict: JanitorAction
 ) -> None:
     records(script, found(verdict, user_cluster=user_cluster))
@@ -42,7 +42,7 @@ async def test_what_lives_is_refused(
     assert TAKE not in script.calls
 
 
-async def test_without_a_record_there_is_nothing_to_take(
+async def test_without_a_record_there_is_nothing_to_take_over(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     records(script)
@@ -52,7 +52,7 @@ async def test_without_a_record_there_is_nothing_to_take(
     assert "has no record of a replacement" in answer.err
 
 
-async def test_a_janitor_that_is_at_it_keeps_it_out(
+async def test_take_over_is_refused_while_the_janitor_runs(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     records(script, found(JanitorAction.UNKNOWN, user_cluster=user_cluster))

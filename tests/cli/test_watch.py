@@ -1,4 +1,4 @@
-"""`replace-etcd watch`: somebody who comes later sees everything from the beginning, and the outcome's exit code."""
+"""`replace-etcd watch`: shows all steps of a run that started earlier, and exits with the code of the outcome."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.script import Script
 from tests.support.terminal import Terminal, working
 
 
-async def test_whoever_comes_later_sees_every_step_and_how_far_it_is(
+async def test_watch_shows_earlier_steps_and_current_progress(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     begun = script.block("drain_node", saying="2 of 5 pods gone")
@@ -51,7 +51,7 @@ async def _until(stream: asyncio.StreamReader, words: str) -> AsyncIterator[byte
                 return
 
 
-async def test_a_short_outage_of_temporal_does_not_end_it(
+async def test_watch_survives_a_short_outage_of_temporal(
     client: Client, server: TemporalServer, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     begun = script.block("drain_node")
@@ -75,7 +75,7 @@ async def test_a_short_outage_of_temporal_does_not_end_it(
 
 
 @pytest.mark.needs("minutes")
-async def test_it_says_what_a_new_worker_does_with_the_step_of_one_that_was_lost(
+async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
     client: Client, server: TemporalServer, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     script.block("drain_node", saying="2 of 5 pods gone")
@@ -100,10 +100,10 @@ async def test_it_says_what_a_new_worker_does_with_the_step_of_one_that_was_lost
     assert (rest.code, rest.err) == (0, "")
 
 
-async def test_a_new_worker_says_since_when_the_next_step_runs(
+async def test_new_worker_reports_the_start_time_of_the_next_step(
     client: Client, script: Script, user_cluster: str
 ) -> None:
-    """Also if it is asked all the time, as by `watch`."""
+    """This also holds while the worker is queried continuously, as `watch` does."""
     begun = script.block("drain_node")
     async with working(client, script):
         run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
@@ -126,7 +126,7 @@ async def test_a_new_worker_says_since_when_the_next_step_runs(
     assert progress.current_since >= released
 
 
-async def test_after_a_long_outage_it_names_the_way_back(
+async def test_long_outage_prints_the_command_to_watch_again(
     server: TemporalServer, user_cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cli_connection, "MAX_OUTAGE_SECONDS", 0.0)
@@ -139,7 +139,7 @@ async def test_after_a_long_outage_it_names_the_way_back(
     assert error.value.code == 1
 
 
-async def test_a_closed_one_tells_its_outcome_without_a_worker(
+async def test_ended_replacement_reports_its_outcome_without_a_worker(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     async with working(client, script):
@@ -151,7 +151,7 @@ async def test_a_closed_one_tells_its_outcome_without_a_worker(
     assert programs.json["outcome"] == "replaced"
 
 
-async def test_without_a_worker_it_says_so_at_once(
+async def test_missing_worker_is_reported_immediately(
     client: Client, terminal: Terminal, user_cluster: str
 ) -> None:
     run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), "nobody-polls-this")

@@ -1,4 +1,4 @@
-"""The worker as a process: it says in one sentence why it cannot start, and it stops when asked."""
+"""The worker as a process: it reports in one message why it cannot start, and it stops on a signal."""
 
 import asyncio
 import json
@@ -49,7 +49,7 @@ async def last_words(worker: asyncio.subprocess.Process) -> str:
     return text
 
 
-async def test_without_temporal_it_names_the_address_and_the_way_out() -> None:
+async def test_unreachable_temporal_is_reported_with_address_and_remedy() -> None:
     words = await last_words(await start(TEMPORAL_ADDRESS=NOBODY))
     assert NOBODY in words
     assert "set TEMPORAL_ADDRESS" in words
@@ -60,7 +60,7 @@ async def test_a_wrong_setting_is_named() -> None:
     assert "REPLACE_ETCD_EVICTION_GRACE_SECONDS" in words
 
 
-async def test_without_an_admin_cluster_it_says_so(tmp_path: Path, server: TemporalServer) -> None:
+async def test_missing_admin_cluster_is_reported(tmp_path: Path, server: TemporalServer) -> None:
     missing, unreachable = tmp_path / "missing", tmp_path / "unreachable"
     unreachable.write_text(UNREACHABLE)
     for named, said in (
@@ -84,7 +84,7 @@ async def test_a_certificate_that_has_expired_is_named(
 
 
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
-async def test_it_registers_the_search_attributes_and_stops_when_asked(
+async def test_worker_registers_the_search_attributes_and_stops_on_a_signal(
     tmp_path: Path,
     control_plane: ControlPlane,
 ) -> None:
@@ -99,7 +99,7 @@ async def test_it_registers_the_search_attributes_and_stops_when_asked(
             REPLACE_ETCD_PROBE_ADDRESS=probe,
             REPLACE_ETCD_METRICS_ADDRESS=metrics,
             REPLACE_ETCD_TRACES="true",
-            OTEL_EXPORTER_OTLP_ENDPOINT=f"http://{NOBODY}",  # a worker does without a collector
+            OTEL_EXPORTER_OTLP_ENDPOINT=f"http://{NOBODY}",  # a worker runs even if the collector is unreachable
         )
         assert worker.stderr is not None
         async with asyncio.timeout(60):
@@ -122,7 +122,7 @@ async def test_it_registers_the_search_attributes_and_stops_when_asked(
 async def test_a_token_for_one_namespace_is_enough(
     server: TemporalServer, control_plane: ControlPlane
 ) -> None:
-    """An operator has registered the search attributes; the worker begins, and writes its Schedule."""
+    """An operator has registered the search attributes; the worker starts, and creates its Schedule."""
     namespace = ANOTHER_NAMESPACE
     await register_search_attributes(await Client.connect(server.address, namespace=namespace))
     async with guarded(server.address, refused=ONE_NAMESPACE_MAY_NOT) as address:

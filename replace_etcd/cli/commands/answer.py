@@ -30,13 +30,13 @@ TIMEOUT = timedelta(seconds=60)
 ChoiceName = Literal["retry", "abandon"]
 Name = Annotated[str, run_name(completion.running)]
 By = Annotated[Text, typer.Option("--by", help="Your name, for the audit.", show_default="your login name")]
-Reason = Annotated[str, typer.Option("--reason", help="Why, for the audit.", show_default=False)]
+Reason = Annotated[str, typer.Option("--reason", help="Reason, for the audit.", show_default=False)]
 
 
 @options.with_temporal_options
 @async_command()
 async def approve(
-    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="For the audit.")] = ""
+    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="Comment, for the audit.")] = ""
 ) -> int:
     """Approve the plan of a replacement that waits for approval.
 
@@ -49,7 +49,7 @@ async def approve(
 @options.with_temporal_options
 @async_command()
 async def decline(
-    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="Why, for the audit.")] = ""
+    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="Reason, for the audit.")] = ""
 ) -> int:
     """End a replacement that waits for approval; nothing is changed."""
     return await send_answer(name, "decline", {"approver": by or login_name(), "comment": comment})
@@ -60,7 +60,8 @@ async def decline(
 async def resolve(
     *,
     choice: Annotated[
-        ChoiceName, typer.Argument(metavar="retry|abandon", help="What to do.", show_default=False)
+        ChoiceName,
+        typer.Argument(metavar="retry|abandon", help="How the replacement continues.", show_default=False),
     ],
     name: Name,
     by: By = None,
@@ -69,7 +70,7 @@ async def resolve(
     """Decide how a held replacement continues.
 
     retry: check everything again and continue from the present state.
-    abandon: end it now, in a safe state; the next start continues from there.
+    abandon: end the replacement now, in a safe state; the next start continues from there.
     """
     return await send_answer(name, "resolve", {"choice": choice, "by": by or login_name(), "reason": reason})
 
@@ -79,8 +80,8 @@ async def resolve(
 async def abort(*, name: Name, by: By = None, reason: Reason = "") -> int:
     """Stop a replacement.
 
-    Before the member is removed, everything is put back. After that, the
-    replacement is finished first. One that is held ends in a safe state.
+    Before the member is removed, every change is rolled back. After the removal,
+    the replacement is completed first. A held replacement ends in a safe state.
     """
     return await send_answer(name, "abort", {"by": by or login_name(), "reason": reason})
 
@@ -95,8 +96,9 @@ async def confirm_node_down(
 ) -> int:
     """Confirm that the machine of the failed member is off.
 
-    Its pod is deleted by force and starts on another node. Make sure that the
-    machine is off: otherwise both could write to the volume at the same time.
+    The member's pod is then deleted by force and starts on another node. Make
+    sure that the machine is off: otherwise the old and the new pod could write
+    to the volume at the same time.
     """
     return await send_answer(name, "confirm_node_down", {"by": by or login_name(), "reason": reason})
 
@@ -115,7 +117,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, str | None]) 
             raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
         except TimeoutError as error:
             raise CliError(
-                f"{error}, but one may still accept it; check with: replace-etcd status {user_cluster}",
+                f"{error}, but a worker may still accept it; check with: replace-etcd status {user_cluster}",
                 Exit.FAILED,
             ) from None
     Console(soft_wrap=True, highlight=False).print(
@@ -128,7 +130,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, str | None]) 
 async def _check_can_answer(
     client: Client, described: WorkflowExecutionDescription, user_cluster: str
 ) -> None:
-    """Fail at once if nobody could accept the answer."""
+    """Fail immediately if the run has ended, or if no worker polls its task queue."""
     if described.status is not WorkflowExecutionStatus.RUNNING:
         state = described.status.name.lower() if described.status else "closed"
         raise CliError(

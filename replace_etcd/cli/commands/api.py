@@ -35,8 +35,8 @@ app = App(invoke_without_command=True)
 def serve(context: typer.Context, *, listen: Listen = None) -> None:
     """Serve the HTTP API for incident tooling until Ctrl-C or SIGTERM.
 
-    Its settings are REPLACE_ETCD_API_... and those of Temporal and the audit
-    database (docs/api.md). Exit codes: 0 stopped, 2 it cannot start.
+    The server reads REPLACE_ETCD_API_... and the settings for Temporal and the
+    audit database (docs/api.md). Exit codes: 0 stopped, 2 the server cannot start.
     """
     if context.invoked_subcommand is None:
         raise typer.Exit(serve_api(listen))
@@ -45,30 +45,33 @@ def serve(context: typer.Context, *, listen: Listen = None) -> None:
 @app.command()
 def token(
     *,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of its owner, for the audit.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the token's owner, for the audit.")],
     role: Annotated[
         list[str],
-        typer.Option("--role", metavar="read|start|approve|alert|decrypt", help="Repeat it for more roles."),
+        typer.Option(
+            "--role", metavar="read|start|approve|alert|decrypt", help="Role of the token; may be repeated."
+        ),
     ],
     file: Annotated[
         Path | None,
         typer.Option(
             "--file",
             metavar="FILE",
-            help="File of tokens to add it to.",
+            help="Token file that the new token is added to.",
             show_default="REPLACE_ETCD_API_TOKENS_FILE",
         ),
     ] = None,
 ) -> None:
-    """Create a token, print it once, and add its hash to the file of tokens.
+    """Create a token, print it once, and add its hash to the token file.
 
-    A running server accepts it at once. To withdraw a token, delete its line.
+    A running server accepts the token immediately. To revoke a token, delete
+    its line from the file.
     """
     raise typer.Exit(_create_token(name, role, file))
 
 
 def serve_api(listen: str | None) -> int:
-    """Serve until a signal ends it."""
+    """Run the API server until a signal stops it; return the exit code."""
     try:
         from replace_etcd.api import server  # noqa: PLC0415 - the extra may not be installed
     except ModuleNotFoundError as error:
@@ -85,7 +88,7 @@ def serve_api(listen: str | None) -> int:
 
 
 def _settings(listen: str | None) -> tuple[ApiSettings, Settings]:
-    """ValueError names every setting that is invalid."""
+    """Read the API's settings and the shared settings; raise a ValueError that names every invalid setting."""
     try:
         given = {"listen": listen} if listen else {}
         settings, shared = ApiSettings(**given), Settings()  # type: ignore[arg-type]
@@ -103,7 +106,7 @@ def _describe_problem(problem: object, prefix: str) -> str:
 
 
 def _create_token(name: str, roles: Sequence[str], file: Path | None) -> int:
-    """Add the hash of a new token to the file, and print the token, which is kept nowhere."""
+    """Add the hash of a new token to the file, and print the token, which is not stored anywhere."""
     path = file or Path(
         os.environ.get(f"{PREFIX}TOKENS_FILE") or ApiSettings.model_fields["tokens_file"].default
     )

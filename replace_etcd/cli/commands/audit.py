@@ -35,13 +35,21 @@ app = App(
     no_args_is_help=True,
 )
 
-Since = Annotated[datetime | None, typer.Option(help="Only those started at or after this time (UTC).")]
-Until = Annotated[datetime | None, typer.Option(help="Only those started before this time (UTC).")]
-UserCluster = Annotated[Text, typer.Option(metavar="NAMESPACE", help="Only of this user cluster.")]
-Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only of this member.")]
-Incident = Annotated[Text, typer.Option(help="Only for this incident.")]
-Outcome = Annotated[OutcomeName | None, typer.Option("--outcome", help="Only those with this outcome.")]
-Person = Annotated[Text, typer.Option(metavar="NAME", help="Only those that they requested or answered.")]
+Since = Annotated[
+    datetime | None, typer.Option(help="Only replacements started at or after this time (UTC).")
+]
+Until = Annotated[datetime | None, typer.Option(help="Only replacements started before this time (UTC).")]
+UserCluster = Annotated[
+    Text, typer.Option(metavar="NAMESPACE", help="Only replacements in this user cluster.")
+]
+Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")]
+Incident = Annotated[Text, typer.Option(help="Only replacements for this incident.")]
+Outcome = Annotated[
+    OutcomeName | None, typer.Option("--outcome", help="Only replacements with this outcome.")
+]
+Person = Annotated[
+    Text, typer.Option(metavar="NAME", help="Only replacements that this person requested or answered.")
+]
 Plans = Annotated[bool, typer.Option("--plans", help="Include plans (dry runs).")]
 Role = Annotated[Text, typer.Option(metavar="NAME")]
 
@@ -72,8 +80,10 @@ def list_(
     since: Since = None,
     until: Until = None,
     plans: Plans = False,
-    limit: Annotated[int, typer.Option(min=1, max=500, help="At most this many.")] = 50,
-    cursor: Annotated[Text, typer.Option(help="Next page, as the page before it says.")] = None,
+    limit: Annotated[int, typer.Option(min=1, max=500, help="Maximum number of replacements to list.")] = 50,
+    cursor: Annotated[
+        Text, typer.Option(help="Cursor of the next page, as printed below the previous page.")
+    ] = None,
     as_json: AsJson = False,
 ) -> int:
     """List replacements, the newest first, including those that were refused or terminated."""
@@ -113,7 +123,7 @@ def year(
     plans: Plans = False,
     as_json: AsJson = False,
 ) -> int:
-    """Show a year at a glance: a calendar, the outcomes, and what was replaced more than once."""
+    """Show a year at a glance: a calendar, the outcomes, and the members that were replaced more than once."""
     filters = {"user_cluster": user_cluster, "replica": replica, "person": person, "plans": plans}
     with _open_store() as store:
         summary = year_of(store, number or datetime.now(UTC).year, _validated(filters))
@@ -130,7 +140,7 @@ def year(
 def show(
     *,
     name: Annotated[
-        str, typer.Argument(metavar="ID", help="Run id or its beginning, workflow id, or user cluster.")
+        str, typer.Argument(metavar="ID", help="Run id or a prefix of it, workflow id, or user cluster.")
     ],
     html: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write one self-contained page for a post-mortem.")
@@ -170,7 +180,7 @@ def export(
         typer.Option(
             "--format",
             help="jsonl: every event with its hash; csv: one line for each replacement;"
-            " excel: the same, with the mark by which Excel recognises UTF-8.",
+            " excel: the same, with the byte order mark by which Excel recognises UTF-8.",
         ),
     ] = "jsonl",
     output: Annotated[
@@ -207,7 +217,10 @@ def export(
 def verify(
     *,
     head: Annotated[
-        Text, typer.Option(metavar="HASH", help="Head of an earlier verify, which must still be there.")
+        Text,
+        typer.Option(
+            metavar="HASH", help="Head hash that an earlier verify printed; the chain must still contain it."
+        ),
     ] = None,
     as_json: AsJson = False,
 ) -> int:
@@ -225,9 +238,15 @@ def verify(
 @with_admin_cluster
 @_blocking_command
 def import_(
-    *, files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="temporal workflow show -o json")]
+    *,
+    files: Annotated[
+        list[Path], typer.Argument(metavar="FILE...", help="Output of: temporal workflow show -o json")
+    ],
 ) -> int:
-    """Import runs from before the audit, from histories that were exported from Temporal."""
+    """Import runs that predate the audit, from histories that were exported from Temporal.
+
+    Each file holds one history. A run that is already in the audit is not changed.
+    """
     code = Exit.OK
     try:
         encryption = Encryption(encryption_keys())
@@ -265,7 +284,7 @@ def migrate(
     api: Role = None,
     reader: Role = None,
 ) -> int:
-    """Update the schema, and grant PostgreSQL roles their rights; none may change appended events."""
+    """Update the schema, and grant privileges to the PostgreSQL roles; no role may change stored events."""
     with _audit_errors():
         engine = schema.engine_of(_url())
         AuditStore.open(_url()).close()
@@ -300,7 +319,7 @@ def _url() -> str:
 
 
 def _validated(filters: Mapping[str, object]) -> Filters:
-    """With the admin cluster that `--admin-cluster` or its variable names."""
+    """Validate the filters, and restrict them to the configured admin cluster, if there is one."""
     admin_cluster = connection.settings().admin_cluster or None
     try:
         return Filters.model_validate({**filters, "admin_cluster": admin_cluster})

@@ -12,11 +12,11 @@ from replace_etcd.models.discovery import ID_PREFIX, WORKFLOW_TYPE, Discovery, D
 @options.with_temporal_options
 @async_command()
 async def discover(*, user_cluster: options.UserCluster = None, as_json: options.AsJson = False) -> int:
-    """List the etcd StatefulSets that the worker may see, and which of them it can replace members of.
+    """List the etcd StatefulSets that the worker may read, and whether their members can be replaced.
 
-    Each with the product that it is recognised as, and who adds a new member: it has
-    to be added, the image adds itself, or an operator does it. Changes nothing.
-    Exit codes: 0 listed; 1 no worker; 3 the worker may see none.
+    Each row names the recognised product, and how a new member joins: it has to be
+    added, it adds itself at start-up, or an operator adds it. Changes nothing.
+    Exit codes: 0 listed; 1 no worker; 3 the worker is not permitted to read any.
     """
     request = requests.validated(DiscoveryRequest, {"user_cluster": user_cluster})
     summary = f"look for etcd in {user_cluster or 'the admin cluster'}"

@@ -19,11 +19,11 @@ from replace_etcd.temporal import replacements, search_attributes, service
 @options.with_temporal_options
 @async_command()
 async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.AsJson = False) -> int:
-    """Check what a replacement needs, as the worker sees it; changes nothing.
+    """Check the prerequisites of a replacement, from the worker's side too; changes nothing.
 
-    Does a worker poll? Does it reach the admin cluster? Are the search attributes
+    Does a worker poll? Can it reach the admin cluster? Are the search attributes
     registered, the permissions granted (with --user-cluster also in its namespace)
-    and the settings complete? Exit codes: 0 nothing refuses, though there may be
+    and the settings complete? Exit codes: 0 no check refuses, though there may be
     warnings; 1 no worker; 3 a check refuses.
     """
     request = requests.validated(DoctorRequest, {"user_cluster": user_cluster})
@@ -71,14 +71,14 @@ async def _check_search_attributes(client: Client) -> Check:
         name=name,
         verdict=Verdict.REFUSE,
         evidence=f"not registered: {', '.join(missing)}",
-        way_out="a worker registers them when it starts, if it has the right to; otherwise run: temporal operator"
+        way_out="a worker registers them when it starts, if it has permission; otherwise run: temporal operator"
         f" search-attribute create --namespace {client.namespace}"
         + "".join(f" --name {each} --type Keyword" for each in missing),
     )
 
 
 async def _check_schedule(client: Client) -> Check:
-    """The Schedule that looks for interrupted replacements."""
+    """Check the Temporal Schedule that runs the janitor, which cleans up after interrupted replacements."""
     schedule_id = service.schedule_id(connection.settings().admin_cluster)
     name, schedule = "janitor", f"Schedule {schedule_id}"
     try:
@@ -100,7 +100,7 @@ async def _check_schedule(client: Client) -> Check:
 
 
 async def check_worker(client: Client, task_queue: str) -> Check:
-    """Whether a worker polls the task queue, and the one for steps that wait."""
+    """Check that a worker polls the main task queue, and also the task queue for long-waiting steps."""
     if not await replacements.has_worker(client, task_queue):
         return Check(
             name="worker",

@@ -48,7 +48,7 @@ LAB_PACKAGES = {"jsonpatch": "jsonpatch", "trustme": "trustme", "yaml": "pyyaml"
 POLL_SECONDS = 5.0
 NOTICE_SECONDS = 0.5
 ROOM_ELSEWHERE = {"shapes": ("soft-anti-affinity",), "spare_disk": True}
-"""So that `--new-volume` can move the member of a dead node to another one."""
+"""Lab options that let `--new-volume` move the member of a dead node to another node."""
 TEMPORAL = "127.0.0.1:7233"
 """Where `temporal server start-dev` listens."""
 
@@ -76,10 +76,13 @@ def up(
     shape: Shape = None,
     nodes: Annotated[
         Literal["simulated", "real"],
-        typer.Option(help="real runs the kubelet, kube-proxy and containerd, and needs root."),
+        typer.Option(
+            help="Kind of nodes; real nodes run the kubelet, kube-proxy and containerd, and need root."
+        ),
     ] = "simulated",
     spare_nodes: Annotated[
-        int, typer.Option(min=0, max=4, metavar="NUMBER", help="Further nodes, each with an unused volume.")
+        int,
+        typer.Option(min=0, max=4, metavar="NUMBER", help="Additional nodes, each with an unused volume."),
     ] = 0,
 ) -> None:
     """Run a lab until Ctrl-C, which stops everything."""
@@ -108,7 +111,7 @@ def break_(
 def power_on(
     *,
     directory: Directory,
-    node: Annotated[str, typer.Argument(metavar="NODE", help="Node that lab break has turned off.")],
+    node: Annotated[str, typer.Argument(metavar="NODE", help="Node that was turned off with lab break.")],
 ) -> None:
     """Turn on a node of a running lab again."""
     require_lab()
@@ -137,7 +140,7 @@ def require_lab() -> None:
 
 
 def lab_options(choice: LabChoice) -> LabOptions:
-    """Validate the options as typed; an invalid one is named by its option."""
+    """Validate the options that the user typed; a `CliError` names the first invalid option."""
     from lab.options import LabOptions
 
     given = asdict(choice) | {"etcd": choice.etcd.resolve() if choice.etcd else None}
@@ -171,7 +174,7 @@ async def _connect(directory: Path) -> AsyncIterator[LabClient]:
 
 
 async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", spare_nodes: int = 0) -> int:
-    """Run a lab until Ctrl-C, or until it fails."""
+    """Run a lab until Ctrl-C, or until the lab fails."""
     from lab.runner import running_lab
 
     narrator = Narrator(Console(highlight=False))
@@ -188,7 +191,7 @@ async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", 
 
 
 def usage(layout: Layout, options: LabOptions) -> str:
-    """Commands for other terminals."""
+    """The instructions that `lab up` prints: commands to run in other terminals."""
     from lab.binaries import temporal_program
     from lab.fixture import etcdctl_options, facts_of
     from lab.fixture.names import NAMESPACE, node_of
@@ -214,7 +217,7 @@ def usage(layout: Layout, options: LabOptions) -> str:
             f"replace-etcd start --node {node_of(second)} --new-volume --watch",
             f"replace-etcd lab power-on {node_of(second)} --dir {directory}",
         ],
-        "Look at it:": [
+        "Inspect the lab:": [
             f"replace-etcd lab status --dir {directory}",
             "kubectl get pods -A -o wide",
             f"kubectl -n {NAMESPACE} exec {first} -c {shape.container} -- {etcdctl} member list -w table",
@@ -227,7 +230,7 @@ def usage(layout: Layout, options: LabOptions) -> str:
 
 
 def _environment(layout: Layout) -> list[str]:
-    """Names everything that belongs to the lab, so that no worker of the lab serves a real Temporal or audit."""
+    """Shell lines that point every setting at the lab, so that its worker never uses a real Temporal or audit."""
     variables = {
         "KUBECONFIG": layout.kubeconfig,
         "REPLACE_ETCD_AUDIT": f"sqlite:///{layout.audit}",
@@ -238,7 +241,7 @@ def _environment(layout: Layout) -> list[str]:
 
 
 async def _poll_until_lab_fails(lab: LabClient) -> NoReturn:
-    """Asking a lab that has ended for its status raises `LabError`."""
+    """Request the lab's status periodically; the request raises `LabError` once the lab has ended."""
     while True:
         await lab.status()
         await asyncio.sleep(POLL_SECONDS)
@@ -257,10 +260,10 @@ async def break_lab(directory: Path, replica: str | None, node: str | None, faul
 
 
 async def _turn_off(lab: LabClient, node: str) -> None:
-    """Until Kubernetes has noticed, nothing can be planned for the node."""
+    """Turn off a node and wait until Kubernetes reports it not Ready; before that, no plan can be made for it."""
     await lab.power_off(node)
     _print(f"{node} is turned off; Kubernetes takes almost a minute to notice")
-    while (await lab.status()).nodes[node]:  # noqa: ASYNC110 - only the lab tells
+    while (await lab.status()).nodes[node]:  # noqa: ASYNC110 - the lab has no event to wait on
         await asyncio.sleep(NOTICE_SECONDS)
     _print(f"{node} is not Ready. To turn it on again:")
     _print(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")

@@ -29,20 +29,22 @@ INTERRUPTED = "interrupted"
 MAX_CONCURRENT_REQUESTS = 8
 SECONDS = {"m": 60, "h": 3600, "d": 86400, "w": 604800}
 
-Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only of this member.")]
-RequestedBy = Annotated[Text, typer.Option(help="Only those that this person requested.")]
+Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")]
+RequestedBy = Annotated[Text, typer.Option(help="Only replacements that this person requested.")]
 Outcome = Annotated[
-    options.OutcomeName | None, typer.Option(help="Only those with this outcome.", show_default=False)
+    options.OutcomeName | None, typer.Option(help="Only replacements with this outcome.", show_default=False)
 ]
 Since = Annotated[
     Text,
-    typer.Option(metavar="7d|12h|30m", help="Only those started within this time.", show_default=False),
+    typer.Option(
+        metavar="7d|12h|30m", help="Only replacements started within this time.", show_default=False
+    ),
 ]
 
 
 @dataclass(frozen=True)
 class Filters:
-    """Which replacements are wanted; by default all."""
+    """The filters of `list`; the defaults match every replacement."""
 
     user_cluster: str | None = None
     replica: str | None = None
@@ -62,14 +64,14 @@ async def list_replacements(
     *,
     user_cluster: options.UserCluster = None,
     replica: Replica = None,
-    incident: Annotated[Text, typer.Option(help="Only for this incident.")] = None,
+    incident: Annotated[Text, typer.Option(help="Only replacements for this incident.")] = None,
     requested_by: RequestedBy = None,
     outcome: Outcome = None,
-    running_only: Annotated[bool, typer.Option("--running", help="Only those that are running.")] = False,
-    closed_only: Annotated[bool, typer.Option("--closed", help="Only those that have ended.")] = False,
+    running_only: Annotated[bool, typer.Option("--running", help="Only running replacements.")] = False,
+    closed_only: Annotated[bool, typer.Option("--closed", help="Only replacements that have ended.")] = False,
     since: Since = None,
     plans: Annotated[bool, typer.Option("--plans/--no-plans", help="Include plans (dry runs).")] = True,
-    limit: Annotated[int, typer.Option(min=1, help="At most this many, the newest first.")] = 50,
+    limit: Annotated[int, typer.Option(min=1, help="Maximum number to list, the newest first.")] = 50,
     as_json: options.AsJson = False,
 ) -> int:
     """List running and ended replacements, for as long as Temporal keeps them."""
@@ -99,7 +101,7 @@ async def list_replacements(
 
 
 async def _requesters(client: Client, runs: Sequence[WorkflowExecution]) -> Sequence[str]:
-    """For each run, also where the request names nobody."""
+    """The name of the person who requested each run, or `NOT_RECORDED` if no name is known."""
     slots = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
 
     async def ask(run: WorkflowExecution) -> str:
@@ -110,7 +112,7 @@ async def _requesters(client: Client, runs: Sequence[WorkflowExecution]) -> Sequ
 
 
 def query_of(filters: Filters, now: datetime) -> str:
-    """The list filter (https://docs.temporal.io/list-filter)."""
+    """Build Temporal's list filter (https://docs.temporal.io/list-filter)."""
     keys: list[tuple[SearchAttributeKey[str], str | None]] = [
         (attributes.USER_CLUSTER, filters.user_cluster),
         (attributes.FAILED_REPLICA, filters.replica),
@@ -134,9 +136,9 @@ def query_of(filters: Filters, now: datetime) -> str:
 
 
 def _literal(value: str) -> str:
-    """Escape it, so that a quote in a value cannot end the literal.
+    """Quote a value for a list filter, escaped so that a quote in the value cannot end the literal.
 
-    Temporal 1.32 finds nothing for a value with a backslash or a double quote in it, however it is written.
+    Temporal 1.32 finds nothing for a value with a backslash or a double quote in it, however it is escaped.
     """
     escaped = value.replace("\\", "\\\\").replace("'", "\\'")
     return f"'{escaped}'"

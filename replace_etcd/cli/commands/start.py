@@ -44,26 +44,32 @@ FleetRun = WorkflowHandle[Any, FailedReplicasResult]
 FLEET_INTERRUPTED = "stopped watching; replacements that have started continue"
 
 Incident = Annotated[Text, typer.Option(help="Incident or ticket, for the audit.")]
-Reason = Annotated[Text, typer.Option(help="Why, for the audit.")]
+Reason = Annotated[Text, typer.Option(help="Reason for the replacement, for the audit.")]
 RequireApproval = Annotated[
-    bool, typer.Option("--require-approval", help="Wait for approve after the checks.")
+    bool, typer.Option("--require-approval", help="After the checks, wait until the plan is approved.")
 ]
 Watch = Annotated[
-    bool, typer.Option("--watch", help="Follow it to its end, and exit with the code of the outcome.")
+    bool,
+    typer.Option(
+        "--watch", help="Follow the replacement until it ends, and exit with the code of its outcome."
+    ),
 ]
 OnNode = Annotated[
     Text,
     typer.Option(
         help="With --user-cluster: refuse unless the failed member is on this node."
-        " Without: every failed member on it."
+        " Without --user-cluster: replace every failed member on this node."
     ),
 ]
 AllFailed = Annotated[
-    bool, typer.Option("--all-failed", help="Every failed member of the admin cluster, under one approval.")
+    bool,
+    typer.Option(
+        "--all-failed", help="Replace every failed member in the admin cluster, under one approval."
+    ),
 ]
 AtOnce = Annotated[
     int | None,
-    typer.Option(help="Of several, replace so many at the same time.", show_default="5"),
+    typer.Option(help="With several failed members: how many to replace concurrently.", show_default="5"),
 ]
 KeepEmptydirData = Annotated[
     bool, typer.Option("--keep-emptydir-data", help="Refuse to evict pods with emptyDir volumes.")
@@ -72,13 +78,15 @@ ForceDrain = Annotated[
     bool, typer.Option("--force-drain", help="Also evict pods that no controller would re-create.")
 ]
 RequireSnapshot = Annotated[
-    bool, typer.Option("--require-snapshot", help="Refuse if no snapshot of a survivor can be kept.")
+    bool,
+    typer.Option("--require-snapshot", help="Refuse if no snapshot of a surviving member can be stored."),
 ]
 NewVolume = Annotated[
     bool,
     typer.Option(
         "--new-volume",
-        help="If only a dead node can use its volume, start elsewhere on a new one, and keep the old one.",
+        help="If the member's volume is bound to a dead node, start the member on another node"
+        " with a new volume, and keep the old volume.",
     ),
 ]
 ClientSecret = Annotated[
@@ -90,7 +98,11 @@ ClientSecret = Annotated[
 ]
 Input = Annotated[
     Text,
-    typer.Option("--input", metavar="JSON|@FILE", help="The whole request; other options take precedence."),
+    typer.Option(
+        "--input",
+        metavar="JSON|@FILE",
+        help="The whole request as a JSON object; other options take precedence.",
+    ),
 ]
 
 
@@ -117,7 +129,7 @@ def plan(
 ) -> None:
     """Show every check, the steps, and the pods that the drain would evict; changes nothing.
 
-    It works while a replacement is running, too. Exit codes: 0 no check
+    A plan can also be made while a replacement is running. Exit codes: 0 no check
     refuses, 2 bad input, 3 a start would be refused.
     """
     fields = {
@@ -173,7 +185,10 @@ def start(
     watch: Watch = False,
     as_json: options.AsJson = False,
 ) -> None:
-    """Replace a failed etcd member, or with --all-failed or only --node every one.
+    """Replace a failed etcd member.
+
+    With --all-failed, or with --node but no --user-cluster, every failed member
+    of the admin cluster or of that node is replaced.
 
     Refused, with exit code 3, if a replacement of this user cluster is already running.
 
@@ -262,7 +277,7 @@ async def _start_fleet(input_text: Text, fields: dict[str, Any], *, watch: bool,
 
 
 def _fleet_workflow_id(request: FailedReplicasRequest) -> str:
-    """One id for each node, so that nobody starts the same twice; each plan has its own."""
+    """A fixed id for each node and for `--all-failed`, so that neither runs twice at once; a plan's id is unique."""
     prefix = prefix_of(ID_PREFIX, connection.settings().admin_cluster)
     if request.dry_run:
         return f"{prefix}plan.{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
@@ -284,12 +299,12 @@ async def _start_fleet_workflow(client: Client, request: FailedReplicasRequest, 
         raise CliError(
             f"{wanted} is already running; follow it with: replace-etcd watch {wanted}", Exit.REFUSED
         ) from None
-    # Without a run id: a run with a long history is continued by another one.
+    # Without a run id: the workflow continues as a new run when its history grows long.
     return client.get_workflow_handle(wanted, result_type=FailedReplicasResult)
 
 
 async def _follow_fleet(run: FleetRun, console: Console, *, as_json: bool) -> int:
-    """Print each replica as soon as its replacement has ended."""
+    """Follow the run, printing each replica when its replacement ends; return the exit code."""
     narrator = Narrator(console)
     narrator.say(f"started {run.id}")
     with ProgressView(narrator, workflow_id=run.id) as view:
@@ -302,7 +317,7 @@ async def _follow_fleet(run: FleetRun, console: Console, *, as_json: bool) -> in
 
 
 async def _wait_for_fleet_plan(run: FleetRun, *, as_json: bool) -> int:
-    """Print what would become of each replica."""
+    """Wait for the end of a dry run, print the plan's result for each replica, and return the exit code."""
     ending = await retry_during_outage(run, lambda: replacements.ending(run))
     if as_json:
         json_output.print_json(json_output.ended_fleet_run(run.id, ending, await _fleet_result(run)))
@@ -317,7 +332,7 @@ async def _wait_for_fleet_plan(run: FleetRun, *, as_json: bool) -> int:
 
 
 async def _fleet_result(run: FleetRun) -> FailedReplicasResult | None:
-    """The result, which an error carries too; None if it failed without one."""
+    """The run's result, which a failed run carries in its error's details; None if the error has no details."""
     try:
         return await run.result()
     except WorkflowFailureError as error:

@@ -21,11 +21,12 @@ Name = Annotated[str, options.run_name(completion.user_clusters)]
 @options.with_temporal_options
 @async_command(on_interrupt="stopped watching; the replacement continues")
 async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
-    """Follow a replacement to its end: each step, its progress, and what it waits for.
+    """Follow a replacement until it ends, showing each step and any decision that it waits for.
 
     The exit code is that of the outcome: 0 replaced or planned, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
-    Ctrl-C (130) stops only the watching. With --json the result follows at the end.
+    Ctrl-C (130) stops watching; the replacement continues.
+    With --json the result is printed at the end.
     """
     async with connection.connect() as client:
         described = await connection.describe(client, connection.workflow_id_of(name))
@@ -39,7 +40,7 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
 @options.with_temporal_options
 @async_command()
 async def status(*, name: Name, as_json: options.AsJson = False) -> int:
-    """Show the state of a replacement once, or how it ended; exit code 0 in both cases."""
+    """Show the current state of a replacement, or its outcome if it has ended; exit code 0 in both cases."""
     async with connection.connect() as client:
         described = await connection.describe(client, connection.workflow_id_of(name))
         run = replacements.handle(client, described.id, described.run_id)

@@ -19,18 +19,18 @@ from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Survey, SurveyR
 async def survey(
     *,
     user_cluster: options.UserCluster = None,
-    node: Annotated[Text, typer.Option(help="Only those with a member on this node.")] = None,
+    node: Annotated[Text, typer.Option(help="Only etcd clusters with a member on this node.")] = None,
     failed: Annotated[
-        bool, typer.Option("--failed", help="Only those with a member that is not healthy.")
+        bool, typer.Option("--failed", help="Only etcd clusters with a member that is not healthy.")
     ] = False,
     wide: Annotated[bool, typer.Option("--wide", help="Show every member with its node.")] = False,
     as_json: options.AsJson = False,
 ) -> int:
-    """List every etcd with its members' health, and what a replacement would say; changes nothing.
+    """List every etcd cluster with its members' health, and whether a replacement is possible; changes nothing.
 
-    The most endangered come first. With --node and --failed, the member on that node
-    is the one that is not healthy. Only `plan` checks everything.
-    Exit codes: 0 listed; 1 no worker; 3 the worker may see none.
+    The clusters most at risk come first. --node with --failed selects the clusters
+    whose member on that node is not healthy. Only `plan` runs every check.
+    Exit codes: 0 listed; 1 no worker; 3 the worker is not permitted to read any.
     """
     request = requests.validated(
         SurveyRequest, {"user_cluster": user_cluster, "node": node, "failed": failed}

@@ -42,16 +42,17 @@ async def take_over(
     reason: Annotated[
         str,
         typer.Option(
-            help="How you know that the replacement no longer runs, or why nobody is to finish it; for the audit."
+            help="How you know that the replacement no longer runs, or why it will not be finished;"
+            " for the audit."
         ),
     ],
     requested_by: options.RequestedBy = None,
     as_json: options.AsJson = False,
 ) -> int:
-    """Put back what a replacement has left, if its Temporal is lost or nobody is to finish it.
+    """Restore the objects that a replacement changed, if its Temporal is lost or it will not be finished.
 
     A replacement that Temporal reports as running is refused. Exit codes:
-    0 everything is put back, or left in a safe state; 2 bad input; 3 refused.
+    0 everything is restored, or left in a safe state; 2 bad input; 3 refused.
     """
     by = requested_by or options.login_name()
     request = requests.validated(
@@ -82,7 +83,7 @@ async def _start(client: Client, request: RestoreRequest, task_queue: str) -> Ha
         )
     except WorkflowAlreadyStartedError as error:
         raise CliError(
-            f"{workflow_id} is already running (run {error.run_id}) and puts everything back;"
+            f"{workflow_id} is already running (run {error.run_id}) and restores the changed objects;"
             " wait until it has ended",
             Exit.REFUSED,
         ) from None

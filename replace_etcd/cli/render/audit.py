@@ -1,4 +1,4 @@
-"""Replacements from the audit as tables for people."""
+"""The text and tables that the `audit` commands print."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from replace_etcd.audit.year import Year
 from replace_etcd.models.notice import WaitReason
 
 SHORT_ID = 13
-"""As much of a run's id as tells runs apart that were started at the same minute."""
+"""The number of characters of a run id that distinguishes runs started in the same minute."""
 UNLIMITED = 10_000
 COLOURS = {"good": "green", "mild": "yellow", "open": "blue", "bad": "red"}
 WAITS: dict[str, str] = {
@@ -25,7 +25,7 @@ WAITS: dict[str, str] = {
 
 
 def print_page(page: Page) -> None:
-    """One page of the list: a line for each replacement where there is room, else two or more."""
+    """Print one page of `audit list`: one line per replacement, or several lines on a narrow terminal."""
     console = Console(highlight=False)
     if not page.items:
         console.print("no replacement in the audit matches")
@@ -71,7 +71,7 @@ def _narrow(page: Page) -> Table:
 
 
 def print_year(year: Year) -> None:
-    """A line for each month, and a column for each day."""
+    """Print the replacements of a year as a calendar, with a line for each month and a column for each day."""
     console = Console(highlight=False)
     outcomes = "".join(f", {count} {name.replace('_', ' ')}" for name, count in year.outcomes.items())
     console.print(f"{year.year}: {year.total} in all{outcomes}", markup=False)
@@ -91,7 +91,7 @@ def print_year(year: Year) -> None:
 
 
 def print_details(details: ReplacementDetails) -> None:
-    """One replacement with its steps."""
+    """Print one replacement with a table of its steps."""
     console = Console(highlight=False)
     view = details.replacement
     for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):

@@ -17,14 +17,14 @@ Row = tuple[str, str]
 
 
 class App(typer.Typer):
-    """A Typer application with plain help, for itself and its commands; errors are left to the caller."""
+    """A Typer application with plain help, for itself and its commands; exceptions propagate to the caller."""
 
     def __init__(self, **options: Any) -> None:
         options.setdefault("cls", PlainGroup)
         super().__init__(rich_markup_mode=None, pretty_exceptions_enable=False, **options)
 
     def command(self, name: str | None = None, **options: Any) -> Callable[[Any], Any]:
-        """As Typer's, but with plain help."""
+        """Register a command, as Typer does, but with plain help."""
         return super().command(name, cls=_Command, **options)
 
 
@@ -62,7 +62,7 @@ def _heading(of: Any, default: str) -> str:
 
 
 def _summary(command: Any) -> str:
-    """The whole first paragraph of its help; Typer would cut it after one line."""
+    """The whole first paragraph of a command's help; Typer would truncate it to one line."""
     return " ".join((command.help or "").partition("\n\n")[0].split())
 
 

@@ -29,12 +29,12 @@ REPLICA_FIELDS = {
 
 
 def print_json(value: object) -> None:
-    """Print it without colours and without wrapping."""
+    """Print a value as JSON, without colours and without wrapping."""
     print(json.dumps(value, indent=2))  # noqa: T201
 
 
 def ended_run(workflow_id: str, run_id: str | None, ending: Ending) -> dict[str, Any]:
-    """A run that has ended: its result, ids and reason."""
+    """The document for a run that has ended: its ids, result and reason."""
     result = ending.result.model_dump(mode="json") if ending.result else {}
     return {
         "workflow_id": workflow_id,
@@ -54,7 +54,7 @@ def running_run(
     *,
     has_worker: bool,
 ) -> dict[str, Any]:
-    """A running replacement; without `progress` only its phase is known."""
+    """The document for a running replacement; without `progress`, only the phase is known."""
     state: dict[str, Any] = progress.model_dump(mode="json") if progress else {"phase": phase}
     if attempt is not None:
         heard_at = attempt.heard_at.isoformat() if attempt.heard_at else None
@@ -70,7 +70,7 @@ def running_run(
 
 
 def listed_run(run: WorkflowExecution, requested_by: str) -> dict[str, Any]:
-    """One item of the list."""
+    """One item of `list --json`."""
     attributes = run.typed_search_attributes
     return {
         "workflow_id": run.id,

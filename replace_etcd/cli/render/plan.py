@@ -1,4 +1,4 @@
-"""A plan for people: its diagnosis, its checks, its steps, and what the drain does with each pod."""
+"""Prints a plan: the diagnosis, the checks, the steps, and whether the drain evicts or leaves each pod."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
 
 
 def print_plan(console: Console, plan: Plan) -> None:
-    """All of it."""
+    """Print the diagnosis, all checks, the steps and the pods of the drain."""
     print_diagnosis(console, plan.diagnosis)
     print_checks(console, plan.checks)
     _print_actions(console, plan.actions)
@@ -29,7 +29,7 @@ def print_plan(console: Console, plan: Plan) -> None:
 
 
 def print_plan_to_approve(console: Console, progress: Progress) -> None:
-    """What an approval stands for, if one is waited for: the warnings, the steps, and the pods that are evicted."""
+    """If the run waits for approval, print the diagnosis, the warnings, the steps, and the pods to be evicted."""
     if progress.waiting_for != "approval":
         return
     console.print()
@@ -40,7 +40,7 @@ def print_plan_to_approve(console: Console, progress: Progress) -> None:
 
 
 def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
-    """What is wrong and what cures it, then the last lines of each log that the diagnosis does not understand."""
+    """Print the cause of the failure and its remedy, then the end of each log in which no cause was recognised."""
     if diagnosis is None:
         return
     _print_line(console, diagnosis.summary, "bold")
@@ -53,15 +53,17 @@ def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
 
 
 def print_advice(console: Console, text: str) -> None:
-    """A text on one line; if it has commands, a line for each thought and each command."""
+    """Print advice on one line, or, if it contains commands, with each clause and each command on its own line."""
     lines = lines_of(text)
     for line in lines if any(map(is_command, lines)) else [text]:
         _print_line(console, f"  {line}" if is_command(line) else line)
 
 
 def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
-    """The command that carries out what `plan` has just shown, and the one that a check recommends instead."""
-    command = f"  {shlex.join(['replace-etcd', 'start', *sys.argv[2:]])}"  # it has all options of `plan`
+    """Print the `start` command for the plan just shown, and also with `--drain replica` if a check recommends it."""
+    command = (
+        f"  {shlex.join(['replace-etcd', 'start', *sys.argv[2:]])}"  # `start` accepts all options of `plan`
+    )
     console.print("carry it out with:", markup=False)
     console.print(command, markup=False, soft_wrap=True)
     if any(REPLICA_RECOMMENDED in check.evidence for check in checks):
@@ -70,7 +72,10 @@ def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
 
 
 def print_checks(console: Console, checks: Sequence[Check]) -> None:
-    """A table on a terminal, else a line for each check; then the commands. Refusals come last, next to the prompt."""
+    """Print the checks, as a table on a terminal and otherwise one per line, then the commands of their remedies.
+
+    Refusals come last, so that they are next to the prompt.
+    """
     if not checks:
         return
     rows = sorted(checks, key=lambda check: WORST_LAST.index(check.verdict))
@@ -89,7 +94,7 @@ def print_checks(console: Console, checks: Sequence[Check]) -> None:
     console.print()
     for check in rows:
         if check.commands:
-            _print_way_out(console, check)
+            _print_remedy(console, check)
 
 
 def _evidence(check: Check) -> Text:
@@ -103,8 +108,8 @@ def _style(check: Check) -> str:
     return "bold" if check.verdict is Verdict.REFUSE else "dim"
 
 
-def _print_way_out(console: Console, check: Check) -> None:
-    """Outside of the table, which would break a command into lines that cannot be pasted."""
+def _print_remedy(console: Console, check: Check) -> None:
+    """Print a check's remedy below the table: in a table cell, a command would be wrapped and could not be pasted."""
     way_out = way_out_of(check)
     _print_line(console, f"{check.name}: {way_out.sentence}:", _style(check))
     for command in way_out.commands:
@@ -115,7 +120,7 @@ def _print_way_out(console: Console, check: Check) -> None:
 
 
 def _print_line(console: Console, text: str, style: str = "") -> None:
-    """Print text as it is: not wrapped, and with no markup, emoji code or control character obeyed."""
+    """Print text literally: not wrapped, and without interpreting markup, emoji codes or control characters."""
     console.print(Text(printable(text), style=style), soft_wrap=True)
 
 

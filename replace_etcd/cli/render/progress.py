@@ -1,6 +1,6 @@
 """The progress of a replacement: a line for each finished step, and on a terminal a status line below them.
 
-Finished steps are printed once, above the status line, so that they stay in any window and in a log file.
+Finished steps are printed once, above the status line, so that they remain in the scrollback and in a log file.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from replace_etcd.temporal.answer_commands import ANSWERS, command
 from replace_etcd.temporal.replacements import Attempt
 
 LONG_STEP_SECONDS = 5.0
-"""In a log, a running step is printed after this time, and again after each further one if it reports progress."""
-LATE_HEARTBEAT_SECONDS = 6.0
-"""Three times the interval of heartbeats."""
+"""Without a terminal, a running step is printed after this time, and again at this interval if it reports progress."""
+OVERDUE_HEARTBEAT_SECONDS = 6.0
+"""A heartbeat older than this is shown as overdue; three times the heartbeat interval."""
 LONGEST_ERROR = 100
-"""Characters of what a finished step has said."""
+"""The error of a finished step is shortened to this many characters."""
 WAITS = {
     "approval": "waits for approval",
     "resolve": "held, waits for a decision",
@@ -39,7 +39,7 @@ PHASES = (Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING,
 
 
 class Narrator:
-    """Prints lines with the seconds since it was created, or since `began`."""
+    """Prints lines prefixed with the elapsed seconds, counted from `began` or else from the narrator's creation."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Narrator:
 
 
 class ProgressView:
-    """Prints what is new in a `Progress`; a context manager, because it changes the state of the terminal."""
+    """Prints the changes in a run's `Progress`. A context manager, because the status line takes over the terminal."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class ProgressView:
         self._narrator.say(text)
 
     def update(self, progress: Progress | None, attempt: Attempt | None = None) -> None:
-        """Print what has changed; None if the worker does not answer."""
+        """Print the changes since the last update; `progress` is None if the worker does not answer."""
         if (progress is not None) != self._worker_answers:
             self._worker_answers = progress is not None
             state = "answers again" if progress else "does not answer; the replacement waits until one does"
@@ -156,7 +156,7 @@ class ProgressView:
 
 
 class _LongStep:
-    """Decides when a log gets a line about the step that runs: not for every heartbeat."""
+    """Limits the lines about the running step when output is not a terminal, so that not every heartbeat is printed."""
 
     def __init__(self) -> None:
         self._step: object = None
@@ -164,7 +164,7 @@ class _LongStep:
         self._note: str | None = None
 
     def lines(self, progress: Progress, attempt: Attempt | None, seconds: float) -> list[str]:
-        """One line if the step has taken long and there is something new to say about it, else none."""
+        """One line if the step has run for `LONG_STEP_SECONDS` and its attempt or heartbeat has changed, else none."""
         step = (progress.current, progress.current_since, attempt and attempt.number)
         if step != self._step:
             self._step, self._next_line_at, self._note = step, LONG_STEP_SECONDS, None
@@ -180,7 +180,7 @@ def step_line(step: Step) -> str:
     seconds = (step.finished_at - step.started_at).total_seconds()
     state = "[red]failed[/]" if step.error else "[green]done[/]  "
     attempts = f" in {step.attempts} attempts" if step.attempts > 1 else ""
-    # The whole error is in the reason of the hold, or of the end, that follows.
+    # The full error is printed later, as the reason for the hold or for the outcome.
     error = shorten(step.error, LONGEST_ERROR, placeholder=" …")
     note = escape(error or step.note or step.summary)
     return f"{state} {step.name:<32}{seconds:6.2f} s{attempts}  [dim]{note}[/]"
@@ -197,12 +197,14 @@ def attempt_note(attempt: Attempt | None, now: datetime | None = None) -> str:
     )
     heartbeat = f"  {escape(attempt.words)}" if attempt.words else ""
     silence = (now - attempt.heard_at).total_seconds() if now and attempt.heard_at else 0.0
-    late = f" [yellow](last heartbeat {silence:.0f} s ago)[/]" if silence > LATE_HEARTBEAT_SECONDS else ""
-    return f"{error}{heartbeat}{late}"
+    overdue = (
+        f" [yellow](last heartbeat {silence:.0f} s ago)[/]" if silence > OVERDUE_HEARTBEAT_SECONDS else ""
+    )
+    return f"{error}{heartbeat}{overdue}"
 
 
 def question_lines(workflow_id: str, progress: Progress) -> list[str]:
-    """What a person has to decide, and the command for each choice, as markup."""
+    """The decision that the run waits for, and the command for each choice, as lines of markup."""
     if not progress.waiting_for:
         return []
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
@@ -214,7 +216,7 @@ def question_lines(workflow_id: str, progress: Progress) -> list[str]:
 
 
 def phase_line(progress: Progress) -> Text:
-    """All phases: past ones green, the present one bold, with a red bar at the point of no return."""
+    """A line with all phases: finished phases green, the current phase bold, a red bar at the point of no return."""
     line = Text("  ")
     if progress.phase not in PHASES:
         return line.append(progress.phase.value.replace("_", " "), style="bold yellow")

@@ -1,4 +1,4 @@
-"""Replacements as text and tables for people."""
+"""Text and tables about replacements: the list, the status of one run, and its outcome."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from replace_etcd.temporal.replacements import Attempt, Ending, Handle
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
 
 NOT_WRAPPED = 300
-"""The width where no terminal limits it: a table in a file or a pipe keeps each row on one line."""
+"""The console width for output to a file or a pipe: wide enough to keep each row of a table on one line."""
 
 
 def print_list(console: Console, runs: Sequence[WorkflowExecution], *, filtered: bool = False) -> None:
-    """The replacements that Temporal lists."""
+    """Print the table of `list`, or a hint if there are no replacements."""
     if not runs:
         if filtered:
             console.print("no replacement matches; list all with: replace-etcd list", markup=False)
@@ -61,7 +61,7 @@ def _state(run: WorkflowExecution) -> str:
 
 
 def print_heading(console: Console, described: WorkflowExecutionDescription) -> None:
-    """Which run this is, and how long it has taken."""
+    """Print the ids and the duration of a run."""
     until = described.close_time or datetime.now(UTC)
     seconds = (until - described.start_time).total_seconds()
     state = "ran" if described.close_time else "has been running"
@@ -69,7 +69,7 @@ def print_heading(console: Console, described: WorkflowExecutionDescription) -> 
 
 
 def print_progress(console: Console, workflow_id: str, progress: Progress, attempt: Attempt | None) -> None:
-    """The finished steps, the current one, and what it waits for."""
+    """Print the phase, the finished steps, the current step, and any decision that the run waits for."""
     console.print(f"phase: {progress.phase.value}", markup=False)
     print_steps(console, progress.steps)
     if progress.current:
@@ -82,13 +82,13 @@ def print_progress(console: Console, workflow_id: str, progress: Progress, attem
 
 
 def print_steps(console: Console, steps: Sequence[Step]) -> None:
-    """One line for each finished step."""
+    """Print one line for each finished step."""
     for step in steps:
         console.print(step_line(step), soft_wrap=True)
 
 
 def print_ending(console: Console, ending: Ending) -> None:
-    """The plan if the run only made one, then the outcome with its reason, and what was left."""
+    """Print the plan of a planned or refused run, then the outcome, its reason, and the changes left in place."""
     if ending.outcome is None:
         return
     result = ending.result
@@ -112,7 +112,7 @@ def print_ending(console: Console, ending: Ending) -> None:
 
 
 def print_started(run: Handle, *, as_json: bool) -> None:
-    """Print the ids of a run that nobody follows yet."""
+    """Print the ids of a run that was started without `--watch`."""
     if as_json:
         print_json({"workflow_id": run.id, "run_id": run.run_id})
         return

@@ -46,7 +46,7 @@ def printed(show, shown, *, terminal=False):
     return [line.strip() for line in file.getvalue().strip().splitlines()]
 
 
-def test_a_check_gives_its_way_out_back():
+def test_remedy_can_be_recovered_from_a_check():
     assert way_out_of(CHECK) == WAY_OUT
 
 
@@ -57,7 +57,7 @@ def test_a_hold_has_each_command_on_a_line_of_its_own(why, refusals):
     assert lines[start + 1 : start + 3] == COMMANDS
 
 
-def test_the_lines_of_a_way_out_are_joined_to_the_same_text():
+def test_joining_the_lines_of_a_remedy_gives_the_original_text():
     assert one_line("\n".join(lines_of(str(WAY_OUT)))) == str(WAY_OUT)
 
 
@@ -71,7 +71,7 @@ def test_a_plan_leads_with_the_diagnosis_and_wraps_no_command(show, shown, termi
     assert "\x1b" not in "".join(lines)
 
 
-def test_what_is_left_has_its_commands_on_lines_of_their_own():
+def test_advice_has_each_command_on_its_own_line():
     assert printed(print_advice, str(WAY_OUT))[1:3] == COMMANDS
 
 

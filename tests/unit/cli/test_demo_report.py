@@ -1,4 +1,4 @@
-"""The demo's judge: a good story passes, and every single defect fails, by its name."""
+"""The demo's checks: a successful replacement passes, and each defect fails with its own message."""
 
 from __future__ import annotations
 
@@ -64,20 +64,20 @@ def member(**changes: Any) -> LabReport:
     return with_(members=[MEMBERS[0], MEMBERS[1].model_copy(update=changes), MEMBERS[2]])
 
 
-def test_a_good_story_passes() -> None:
+def test_successful_replacement_passes() -> None:
     assert report.failures(Outcome.REPLACED, GOOD) == []
 
 
 @pytest.mark.parametrize(
     "outcome", [None, *(outcome for outcome in Outcome if outcome is not Outcome.REPLACED)]
 )
-def test_only_replaced_is_good(outcome: Outcome | None) -> None:
+def test_only_the_outcome_replaced_passes(outcome: Outcome | None) -> None:
     (failure,) = report.failures(outcome, GOOD)
     assert failure.startswith("the outcome is ")
 
 
 @pytest.mark.parametrize(
-    ("story", "failure"),
+    ("lab_report", "failure"),
     [
         (with_(traffic=GOOD.traffic.model_copy(update={"acknowledged": 0})), "no write was acknowledged"),
         (judged(lost_writes=1), "1 acknowledged writes are lost"),
@@ -98,8 +98,8 @@ def test_only_replaced_is_good(outcome: Outcome | None) -> None:
         (with_(nodes_restored=False), "cordoned nodes"),
     ],
 )
-def test_a_single_defect_fails(story: LabReport, failure: str) -> None:
-    (found,) = report.failures(Outcome.REPLACED, story)
+def test_a_single_defect_fails(lab_report: LabReport, failure: str) -> None:
+    (found,) = report.failures(Outcome.REPLACED, lab_report)
     assert failure in found
 
 
@@ -141,11 +141,11 @@ def test_the_report_has_exactly_the_promised_fields() -> None:
     assert written["node_schedulable"] is True
 
 
-def test_a_cordoned_node_shows() -> None:
+def test_cordoned_node_appears_in_the_report() -> None:
     assert built(after(unschedulable_nodes=["node-2"])).node_schedulable is False
 
 
-def test_people_read_what_is_not_as_before() -> None:
+def test_text_report_marks_objects_that_were_not_restored() -> None:
     bad = with_(pdb_restored=False)
     said = dict(report.lines(built(bad), bad))
     assert said["PodDisruptionBudget"].startswith("NOT as before")
@@ -153,7 +153,7 @@ def test_people_read_what_is_not_as_before() -> None:
 
 
 @pytest.mark.parametrize(
-    ("outcome", "story", "code"),
+    ("outcome", "lab_report", "code"),
     [
         (Outcome.REPLACED, GOOD, 0),
         (Outcome.REPLACED, judged(lost_writes=1), 1),
@@ -162,9 +162,9 @@ def test_people_read_what_is_not_as_before() -> None:
         (Outcome.LEFT_INCOMPLETE, judged(lost_writes=1), 6),
     ],
 )
-def test_the_exit_code_is_the_outcomes_or_1(outcome: Outcome, story: LabReport, code: int) -> None:
+def test_exit_code_is_that_of_the_outcome_or_1(outcome: Outcome, lab_report: LabReport, code: int) -> None:
     console = Console(file=io.StringIO())
     ending = Ending(outcome, "it [broke]")
-    assert run.judge(ending, built(story), story, console) == code
+    assert run.judge(ending, built(lab_report), lab_report, console) == code
     assert isinstance(console.file, io.StringIO)
     assert ("Replaced; no write lost" in console.file.getvalue()) == (code == 0)

@@ -1,4 +1,4 @@
-"""The worker that the demo and the benchmarks start: it polls the queue that it is waited for on."""
+"""The worker that the demo and the benchmarks start: it polls the task queue that the caller expects."""
 
 from pathlib import Path
 
@@ -9,18 +9,18 @@ from replace_etcd.cli.commands.demo.worker import worker_process
 
 @pytest.fixture
 def interpreter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that only tells its environment."""
-    told = tmp_path / "python"
-    told.write_text("#!/bin/sh\nexec env\n")
-    told.chmod(0o755)
-    monkeypatch.setattr("sys.executable", str(told))
+    """Replace the Python interpreter with a script that only prints its environment."""
+    script = tmp_path / "python"
+    script.write_text("#!/bin/sh\nexec env\n")
+    script.chmod(0o755)
+    monkeypatch.setattr("sys.executable", str(script))
 
 
 @pytest.mark.usefixtures("interpreter")
-async def test_it_polls_the_queue_that_is_asked_for_and_keeps_its_own_audit(
+async def test_worker_uses_the_given_task_queue_and_its_own_audit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whatever the caller's environment says of the queue, of Temporal, and of the audit."""
+    """The caller's variables for the task queue, Temporal and the audit are ignored."""
     monkeypatch.setenv("REPLACE_ETCD_TASK_QUEUE", "another")
     monkeypatch.setenv("REPLACE_ETCD_AUDIT", "sqlite:////the/real/one.db")
     monkeypatch.setenv("TEMPORAL_NAMESPACE", "another")

@@ -1,4 +1,4 @@
-"""Whatever is wrong is one sentence that names it and the way out, never a traceback."""
+"""Each error is one message that names the problem and the remedy, never a traceback."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ HERE = ["--user-cluster", "user-cluster-1"]
         (["lab", "up", "--dir", "x", "--database-size", "big"], "--database-size: "),
     ],
 )
-def test_bad_input_is_one_sentence(words: list[str], sentence: str) -> None:
+def test_bad_input_is_reported_in_one_line(words: list[str], sentence: str) -> None:
     answer = CliRunner().invoke(app, words)
     assert answer.exit_code == 2
     assert answer.stdout == ""
@@ -52,7 +52,7 @@ def test_bad_input_is_one_sentence(words: list[str], sentence: str) -> None:
     assert sentence in answer.stderr
 
 
-def test_a_temporal_that_does_not_answer_is_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreachable_temporal_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     with refused_address() as address:
         monkeypatch.setenv("TEMPORAL_ADDRESS", address)
         answer = CliRunner().invoke(app, ["start", *HERE])
@@ -61,7 +61,7 @@ def test_a_temporal_that_does_not_answer_is_one_sentence(monkeypatch: pytest.Mon
     assert "set TEMPORAL_ADDRESS" in answer.stderr
 
 
-def test_the_api_asks_the_temporal_that_its_options_name(
+def test_api_connects_to_the_temporal_that_its_options_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tokens.add(tmp_path / "tokens", tokens.new_token("ann", ["read"])[1])
@@ -74,7 +74,7 @@ def test_the_api_asks_the_temporal_that_its_options_name(
     assert f"Temporal does not answer at {address}" in answer.stderr
 
 
-def test_a_lab_that_does_not_run_is_one_sentence(tmp_path: Path) -> None:
+def test_stopped_lab_is_reported(tmp_path: Path) -> None:
     for words in (
         ["status"],
         ["break", "kube-etcd-1"],
@@ -87,19 +87,19 @@ def test_a_lab_that_does_not_run_is_one_sentence(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("words", [[], ["kube-etcd-1", "--node", "node-2"]])
-def test_either_a_member_or_a_node_is_broken(tmp_path: Path, words: list[str]) -> None:
+def test_lab_break_requires_either_a_member_or_a_node(tmp_path: Path, words: list[str]) -> None:
     answer = CliRunner().invoke(app, ["lab", "break", *words, "--dir", str(tmp_path)])
     assert answer.exit_code == 2
     assert "name the pod of a member, or a node with --node" in answer.stderr
 
 
-def test_a_directory_that_is_not_there_is_one_sentence(tmp_path: Path) -> None:
+def test_missing_lab_directory_is_reported(tmp_path: Path) -> None:
     answer = CliRunner().invoke(app, ["lab", "status", "--dir", str(tmp_path / "nowhere")])
     assert answer.exit_code == 2
     assert "nowhere" in answer.stderr
 
 
-def test_a_wrong_setting_is_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_setting_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REPLACE_ETCD_LOG_FORMAT", "xml")
     answer = CliRunner().invoke(app, ["start", *HERE])
     assert answer.exit_code == 2

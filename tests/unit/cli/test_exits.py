@@ -1,4 +1,4 @@
-"""A command ends in order, whatever ends it."""
+"""A command cleans up and exits with the right code after success, an error or a signal."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_the_exit_code_is_what_the_work_returns() -> None:
     assert exit_code(work()) == 4
 
 
-def test_an_error_is_a_sentence_and_its_code(capsys: pytest.CaptureFixture[str]) -> None:
+def test_cli_error_prints_its_message_and_sets_the_exit_code(capsys: pytest.CaptureFixture[str]) -> None:
     async def work() -> int:
         raise CliError("the lab [red] is closed; come back tomorrow", Exit.REFUSED)
 
@@ -38,7 +38,7 @@ def test_an_error_is_a_sentence_and_its_code(capsys: pytest.CaptureFixture[str])
 @pytest.mark.parametrize(
     ("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143), (signal.SIGHUP, 129)]
 )
-def test_a_signal_lets_the_work_clean_up_undisturbed(
+def test_second_signal_does_not_interrupt_the_cleanup(
     capsys: pytest.CaptureFixture[str], number: signal.Signals, code: int
 ) -> None:
     cleaned: list[str] = []
@@ -48,7 +48,7 @@ def test_a_signal_lets_the_work_clean_up_undisturbed(
         try:
             await asyncio.Event().wait()
         finally:
-            os.kill(os.getpid(), number)  # impatience
+            os.kill(os.getpid(), number)  # a second signal during the cleanup
             for _ in range(3):
                 await asyncio.sleep(0)
             cleaned.append("everything")
@@ -61,7 +61,7 @@ def test_a_signal_lets_the_work_clean_up_undisturbed(
     assert said[1].startswith("replace-etcd: still cleaning up; the next Ctrl-C exits at once")
 
 
-def test_work_that_ends_well_after_a_signal_keeps_its_code() -> None:
+def test_command_that_handles_the_cancellation_keeps_its_exit_code() -> None:
     async def work() -> int:
         os.kill(os.getpid(), signal.SIGINT)
         try:
@@ -73,7 +73,7 @@ def test_work_that_ends_well_after_a_signal_keeps_its_code() -> None:
     assert exit_code(work()) == 0
 
 
-def test_the_third_signal_ends_at_once() -> None:
+def test_third_signal_exits_immediately() -> None:
     program = """
 import asyncio, os, signal
 from replace_etcd.cli.exits import run_command

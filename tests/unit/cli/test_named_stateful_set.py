@@ -43,7 +43,9 @@ async def api(tmp_path: Path) -> AsyncIterator[Api]:
         yield Apis(SimpleNamespace(), tmp_path, "queue", stack).one()  # type: ignore[arg-type]
 
 
-def test_by_command(sent: list[tuple[str, str | None]], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stateful_set_is_sent_by_the_command(
+    sent: list[tuple[str, str | None]], monkeypatch: pytest.MonkeyPatch
+) -> None:
     @asynccontextmanager
     async def connect() -> AsyncIterator[None]:
         yield
@@ -54,13 +56,13 @@ def test_by_command(sent: list[tuple[str, str | None]], monkeypatch: pytest.Monk
     assert sent == [NAMED]
 
 
-async def test_by_api(sent: list[tuple[str, str | None]], api: Api) -> None:
+async def test_stateful_set_is_sent_by_the_api(sent: list[tuple[str, str | None]], api: Api) -> None:
     body = {"user_cluster": "tenant", "stateful_set": "kamaji-etcd"}
     assert (await api.post("/v1/replacements", body)).status_code == 202
     assert sent == [NAMED]
 
 
-async def test_by_alert(sent: list[tuple[str, str | None]], api: Api) -> None:
+async def test_stateful_set_is_sent_for_an_alert(sent: list[tuple[str, str | None]], api: Api) -> None:
     labels = {
         "alertname": "KubeStatefulSetReplicasMismatch",
         "namespace": "tenant",

@@ -1,4 +1,4 @@
-"""The command line before anything is contacted: it answers at once, and its words are those of the models."""
+"""Help and completion, which connect to nothing: they start quickly, and option values match the models."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ COMMANDS = (
 @pytest.mark.parametrize(
     "words", [[], *([name] for name in COMMANDS), ["demo"], ["lab"], ["lab", "up"], ["lab", "break"]]
 )
-def test_every_command_explains_itself(words: list[str]) -> None:
+def test_every_command_has_help(words: list[str]) -> None:
     answer = CliRunner().invoke(app, [*words, "--help"])
     assert answer.exit_code == 0
     assert "Usage: replace-etcd" in answer.output
@@ -41,7 +41,7 @@ def test_every_command_for_temporal_takes_the_options_of_the_temporal_cli(name: 
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_every_command_that_reads_speaks_json(name: str) -> None:
+def test_every_command_except_the_answers_has_json_output(name: str) -> None:
     reads = name not in ("approve", "decline", "resolve", "abort", "confirm-node-down")
     assert ("--json" in CliRunner().invoke(app, [name, "--help"]).output) == reads
 

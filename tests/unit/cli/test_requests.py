@@ -1,4 +1,4 @@
-"""What is sent to Temporal: only what was asked for, under an id that keeps a second replacement out."""
+"""A request contains only the fields that were given, and its workflow id prevents a second replacement."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 
 
-def test_only_what_was_asked_for_is_sent() -> None:
+def test_only_given_fields_are_sent() -> None:
     request = requests.build_request({}, {"user_cluster": "user-cluster-1", "node": None, "drain": "replica"})
     assert replacements.payload(request) == {"user_cluster": "user-cluster-1", "drain": "replica"}
 
@@ -77,13 +77,13 @@ def test_each_option_sets_its_field(
     }
 
 
-def test_options_win_over_the_input() -> None:
+def test_options_take_precedence_over_the_input() -> None:
     given = requests.read_input('{"user_cluster": "user-cluster-1", "reason": "disk", "incident": "INC-1"}')
     request = requests.build_request(given, {"incident": "INC-2", "reason": None})
     assert (request.user_cluster, request.reason, request.incident) == ("user-cluster-1", "disk", "INC-2")
 
 
-def test_whoever_types_the_command_asks_unless_somebody_else_is_named(
+def test_requested_by_defaults_to_the_login_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("LOGNAME", "ann")
@@ -101,7 +101,7 @@ def test_the_input_may_be_a_file(tmp_path: Path) -> None:
     assert requests.read_input(f"@{file}") == {"user_cluster": "user-cluster-1"}
 
 
-def test_limits_are_sent_as_any_tool_writes_them() -> None:
+def test_limits_are_sent_as_iso_8601_durations() -> None:
     request = requests.build_request({"user_cluster": "a", "limits": {"drain": "PT10M"}}, {})
     assert replacements.payload(request)["limits"] == {"drain": "PT10M"}
 

@@ -1,4 +1,4 @@
-"""How progress reads: the same lines in a log and on a terminal, where one more line moves."""
+"""Progress output: a log and a terminal get the same lines, and a terminal also gets a live status line."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def step(name: str, *, attempts: int = 1, note: str = "", error: str = "") -> St
 
 
 class Screen:
-    """A console that remembers, and a view on it with clocks of its own."""
+    """A `ProgressView` with fake clocks, on a console that records its output."""
 
     def __init__(self, *, terminal: bool = False) -> None:
         self.now = START
@@ -63,7 +63,7 @@ def test_each_step_is_printed_once_when_it_is_done() -> None:
     assert "in 2 attempts" in printed[1]
 
 
-async def test_an_idle_worker_is_not_called_busy_in_the_pause_before_an_attempt() -> None:
+async def test_idle_worker_is_not_reported_busy_during_the_retry_backoff() -> None:
     running = Progress(phase=Phase.DRAINING, current="drain_node")
     pending = PendingActivityInfo(activity_type=ActivityType(name="drain_node"), attempt=2)
     described: Any = SimpleNamespace(raw_description=SimpleNamespace(pending_activities=[pending]))
@@ -72,11 +72,11 @@ async def test_an_idle_worker_is_not_called_busy_in_the_pause_before_an_attempt(
     assert await attempt(described, running) == Attempt(2, words="waits for its next attempt")
 
 
-async def test_an_attempt_that_begins_while_the_worker_is_asked_is_known() -> None:
+async def test_attempt_that_begins_during_the_query_is_reported() -> None:
     pending = PendingActivityInfo(activity_type=ActivityType(name="drain_node"), attempt=2)
 
     class Run:
-        """Its first worker has gone, and the second one answers when it has begun the step."""
+        """A run whose first worker has stopped; the second worker answers the query after it has begun the step."""
 
         async def query(self, *_: object, **__: object) -> Progress:
             pending.last_started_time.GetCurrentTime()
@@ -100,7 +100,7 @@ def test_a_step_that_failed_says_why() -> None:
     assert "[blocked] by x" in printed
 
 
-def test_a_step_that_takes_long_is_named_with_its_trouble() -> None:
+def test_slow_step_is_printed_with_its_last_error() -> None:
     screen = Screen()
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     screen.now = START + timedelta(seconds=2)
@@ -110,14 +110,14 @@ def test_a_step_that_takes_long_is_named_with_its_trouble() -> None:
     assert printed.count("drain_node (9 s so far)  attempt 3, last error: 429") == 1
 
 
-def test_it_says_what_a_person_has_to_decide() -> None:
+def test_pending_decision_is_printed() -> None:
     waits = Progress(phase=Phase.WAITING_FOR_APPROVAL, waiting_for="approval", choices=["approve", "decline"])
     printed = Screen().show(waits, waits)
     assert printed.count("waits for approval") == 1
     assert printed.count("replace-etcd approve user-cluster-1") == 1
 
 
-def test_whoever_is_to_approve_reads_the_plan() -> None:
+def test_plan_is_printed_for_the_approver() -> None:
     checks = [
         Check(name="quorum", verdict=Verdict.OK, evidence="2 of 3"),
         Check(name="snapshot", verdict=Verdict.WARN, evidence="none is kept", way_out="name a directory"),
@@ -131,7 +131,7 @@ def test_whoever_is_to_approve_reads_the_plan() -> None:
     assert printed.index("remove member") < printed.index("replace-etcd approve")
 
 
-def test_one_that_holds_says_why_and_what_can_be_typed() -> None:
+def test_hold_is_printed_with_its_reason_and_commands() -> None:
     holds = Progress(
         phase=Phase.HELD,
         waiting_for="resolve",
@@ -144,7 +144,7 @@ def test_one_that_holds_says_why_and_what_can_be_typed() -> None:
     assert "replace-etcd resolve abandon user-cluster-1 --reason WHY" in printed
 
 
-def test_the_reason_of_a_hold_is_printed_once_with_a_line_for_each_thought() -> None:
+def test_reason_of_a_hold_is_printed_once_with_its_line_breaks() -> None:
     why = f"kube-etcd-1 has no pod: {'it is forbidden ' * 10}tonight"
     failed = Step(name="wait_for_voter", started_at=START, finished_at=START, attempts=0, error=why)
     reason = f"{why}\nrepair that, then resolve retry\nmeanwhile the member is removed"
@@ -154,12 +154,12 @@ def test_the_reason_of_a_hold_is_printed_once_with_a_line_for_each_thought() -> 
     assert [line.partition(" s  ")[2] for line in printed.splitlines()][-2:] == reason.splitlines()[1:]
 
 
-def test_a_choice_of_a_later_worker_is_not_in_the_way() -> None:
+def test_unknown_choice_from_a_newer_worker_is_ignored() -> None:
     later = Progress(phase=Phase.HELD, waiting_for="a better idea", choices=["improvise"])
     assert "waits for a better idea" in Screen().show(later)
 
 
-def test_the_last_heartbeat_says_how_far_it_is_and_when_it_was_heard() -> None:
+def test_last_heartbeat_is_shown_with_its_progress_and_age() -> None:
     screen = Screen(terminal=True)
     screen.now = START + timedelta(seconds=20)
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
@@ -169,7 +169,7 @@ def test_the_last_heartbeat_says_how_far_it_is_and_when_it_was_heard() -> None:
     assert "last heartbeat 12 s ago" in printed
 
 
-def test_in_a_log_not_every_heartbeat_is_a_line() -> None:
+def test_log_does_not_get_a_line_for_every_heartbeat() -> None:
     screen = Screen()
     running = Progress(phase=Phase.REJOINING, current="promote_member", current_since=START)
     with screen.view:
@@ -180,7 +180,7 @@ def test_in_a_log_not_every_heartbeat_is_a_line() -> None:
     assert [line.split()[-2:] for line in lines] == [["95", "behind"], ["90", "behind"], ["85", "behind"]]
 
 
-def test_a_worker_that_falls_silent_is_said_once() -> None:
+def test_unresponsive_worker_is_reported_once() -> None:
     alive = Progress(phase=Phase.DRAINING)
     printed = Screen().show(alive, None, None, alive)
     assert printed.count("does not answer") == 1

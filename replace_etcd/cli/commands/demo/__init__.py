@@ -19,7 +19,7 @@ Fault = Annotated[
     options.FaultName | None,
     typer.Option(
         help="How the member is destroyed.",
-        show_default="corrupt-wal; hang for bitnami, which repairs the others",
+        show_default="corrupt-wal; hang for bitnami, whose image repairs the other faults",
     ),
 ]
 ControlPlane = Annotated[

@@ -1,4 +1,4 @@
-"""Tells which parts of the demo are real programs, in which versions and from where, and which are fallbacks."""
+"""Reports which parts of the demo are real programs, with their versions and origins, and which are simulated."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The demo's report and the checks of its result; no I/O, so that tests can try every failure."""
+"""The demo's report and the checks of its result. This module does no I/O, so that tests can cover every failure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ VOTERS = 3
 
 
 class ReportedMember(BaseModel):
-    """One member of etcd's member list at the end."""
+    """An entry of etcd's member list at the end of the demo."""
 
     model_config = ConfigDict(frozen=True, from_attributes=True)
 
@@ -90,7 +90,7 @@ def build(
 
 
 def failures(outcome: Outcome | None, lab: LabReport) -> list[str]:
-    """A sentence for each check that fails; the demo succeeds only if there is none."""
+    """A message for each failed check; the demo succeeds only if the list is empty."""
     result = outcome.value if outcome else "unknown"
     checks = (
         (outcome is Outcome.REPLACED, f"the outcome is {result}, not replaced"),

@@ -33,7 +33,7 @@ LEADER = "leader"
 
 @dataclass(frozen=True)
 class DemoOptions:
-    """The options of the command."""
+    """The options of `replace-etcd demo`."""
 
     replica: str | None
     fault: FaultName
@@ -47,7 +47,7 @@ class DemoOptions:
 
 
 async def run_demo(options: DemoOptions) -> int:
-    """Run it; the exit code is 0 only if every check of the result passes."""
+    """Run the demo; the exit code is 0 only if every check of the result passes."""
     lab, task_queue = lab_options(options.lab), connection.task_queue()
     replica = _replica(options, lab)
     narrator = Narrator(Console(highlight=False))
@@ -71,7 +71,7 @@ async def run_demo(options: DemoOptions) -> int:
 
 
 def _replica(options: DemoOptions, lab: LabOptions) -> str:
-    """Return the member to destroy, and find mistakes before anything is started."""
+    """Return the member to destroy. Validates `--replica` and `--json` before any process is started."""
     replicas = facts_of(lab).replicas(lab.members)
     replica = options.replica or replicas[1]
     if replica not in (*replicas, LEADER):
@@ -149,12 +149,12 @@ def judge(ending: replacements.Ending, written: report.DemoReport, lab: LabRepor
 
 
 def usage(system: DemoSystem) -> str:
-    """Commands for another terminal, while everything is kept running."""
+    """The instructions that `--keep` prints: commands to run in another terminal."""
     directory, temporal = system.lab.layout.directory, shlex.quote(str(temporal_program()))
     return "\n".join(
         (
             "",
-            "Everything keeps running until Ctrl-C. To look at it:",
+            "Everything keeps running until Ctrl-C. To inspect it:",
             f"  Web UI: {system.temporal.ui}",
             f"  export TEMPORAL_ADDRESS={system.temporal.address}",
             f"  {temporal} workflow show --workflow-id {replacements.workflow_id_of(USER_CLUSTER)}",
@@ -168,5 +168,5 @@ def usage(system: DemoSystem) -> str:
 
 
 def _program(name: str) -> str:
-    """Its name if it is on PATH, else its path in this virtual environment."""
+    """The program's name if the program is on PATH, else its path in this virtual environment."""
     return name if shutil.which(name) else str(Path(sys.executable).with_name(name))

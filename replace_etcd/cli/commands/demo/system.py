@@ -31,7 +31,7 @@ LOG_LINES = 10
 
 @dataclass(frozen=True)
 class DemoSystem:
-    """The running servers and processes."""
+    """The Temporal server, the lab and the worker of a running demo."""
 
     temporal: TemporalServer
     client: Client
@@ -53,7 +53,7 @@ class DemoSystem:
             ) from None
 
     async def while_worker_lives(self, work: Awaitable[T]) -> T:
-        """Await `work`, which needs the worker; if that ends first, fail with the end of its log."""
+        """Await `work`, which needs the worker; if the worker exits first, fail with the last lines of its log."""
         task = asyncio.ensure_future(work)
         ended = asyncio.ensure_future(self.worker.wait())
         try:
@@ -74,7 +74,7 @@ class DemoSystem:
 async def running_system(
     options: LabOptions, task_queue: str, narrator: Narrator
 ) -> AsyncIterator[DemoSystem]:
-    """Run everything while the block runs; the worker may still be starting."""
+    """Run Temporal, a lab and the worker for the duration of the block; the worker may not be polling yet."""
     with tempfile.TemporaryDirectory(prefix="replace-etcd-demo-") as name:
         directory = Path(name)
         async with AsyncExitStack() as stack:
@@ -100,7 +100,7 @@ async def _announced_temporal(directory: Path, narrator: Narrator) -> AsyncItera
 
 
 async def _enter_all(stack: AsyncExitStack, *contexts: AbstractAsyncContextManager[Any]) -> list[Any]:
-    """Enter all at the same time; if one fails, cancel the others and wait for them."""
+    """Enter the context managers concurrently; if one of them fails, cancel the others and wait for them."""
     tasks = [asyncio.create_task(stack.enter_async_context(context)) for context in contexts]
     try:
         return await asyncio.gather(*tasks)

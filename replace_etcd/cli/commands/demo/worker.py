@@ -1,4 +1,4 @@
-"""The worker as a child process, for a Temporal server and an admin cluster of the demo."""
+"""Runs the worker as a child process, connected to the demo's Temporal server and admin cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from replace_etcd.cli.exits import CliError
 def worker_process(
     directory: Path, temporal: str, kubeconfig: Path, task_queue: str, **settings: object
 ) -> Component:
-    """The worker, without the caller's TEMPORAL_* variables, which may name another server."""
+    """Build the worker's process. It does not inherit the TEMPORAL_* variables, which may name another server."""
     spec = find_spec("worker")
     if spec is None or spec.origin is None:
         raise CliError("worker.py is not installed; run the demo from a checkout with: make demo")

@@ -1,4 +1,4 @@
-"""A worker with one hand, which others keep busy: what comes first, and what somebody is told who waits."""
+"""A busy worker with one activity slot: which steps get priority, and what a waiting user is shown."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WITHIN = 300.0
 POLL = 0.05
 
 
-async def test_what_others_wait_for_comes_first_and_the_rest_is_told_to_wait(
+async def test_urgent_steps_run_first_and_the_others_are_reported_as_waiting(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
     busy = script.block("cordon_node")
@@ -30,19 +30,19 @@ async def test_what_others_wait_for_comes_first_and_the_rest_is_told_to_wait(
         await busy.wait()
         waiting = await replacements.start(client, ReplacementRequest(user_cluster=second), script.queue)
         await until_it_said_something(waiting)
-        told = await terminal("status", second)
+        status = await terminal("status", second)
         doctor = await client.start_workflow(WORKFLOW_TYPE, id=f"diagnose.{second}", task_queue=script.queue)
         await _until_due(client, script, 2)
         script.release("cordon_node")
         await asyncio.gather(replacements.ending(waiting), doctor.result())
-    assert "now: preflight" in told.out
-    assert replacements.NOT_BEGUN in told.out
-    looks = [name for name in script.calls if name in ("diagnose", "preflight")]
-    assert looks == ["preflight", "diagnose", "preflight"]
+    assert "now: preflight" in status.out
+    assert replacements.NOT_BEGUN in status.out
+    calls = [name for name in script.calls if name in ("diagnose", "preflight")]
+    assert calls == ["preflight", "diagnose", "preflight"]
 
 
 async def _until_due(client: Client, script: Script, steps: int) -> None:
-    """Until so many steps wait in the queue."""
+    """Wait until the given number of steps are waiting in the task queue."""
     question = DescribeTaskQueueRequest(
         namespace=client.namespace,
         task_queue=TaskQueue(name=script.queue),
