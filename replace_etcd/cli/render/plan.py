@@ -21,7 +21,14 @@ WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
 
 
 def print_plan(console: Console, plan: Plan) -> None:
-    """Print the diagnosis, all checks, the steps and the pods of the drain."""
+    """Print the diagnosis, all checks, the steps and the pods of the drain.
+
+    A plan that was refused before the members were queried has no diagnosis, and leads with the evidence of its first
+    refusal instead.
+    """
+    if plan.diagnosis is None and plan.refusals:
+        _print_line(console, plan.refusals[0].evidence, "bold")
+        console.print()
     print_diagnosis(console, plan.diagnosis)
     print_checks(console, plan.checks)
     _print_actions(console, plan.actions)

@@ -71,6 +71,23 @@ def test_a_plan_leads_with_the_diagnosis_and_wraps_no_command(show, shown, termi
     assert "\x1b" not in "".join(lines)
 
 
+@pytest.mark.parametrize("terminal", [False, True])
+def test_plan_without_a_diagnosis_leads_with_the_evidence_of_its_first_refusal(terminal):
+    evidence = "the StatefulSet [b]kube-etcd[/b] has 2 replicas; a replacement needs at least 3"
+    checks = [
+        Check.of("image", Verdict.WARN, "the image has no shell"),
+        Check.of("replicas", Verdict.REFUSE, evidence),
+        CHECK,
+    ]
+    lines = printed(print_plan, Plan(checks=checks, actions=[], made_at=NOW), terminal=terminal)
+    assert lines[:2] == [evidence, ""]
+
+
+def test_plan_without_a_diagnosis_or_a_refusal_leads_with_its_checks():
+    plan = Plan(checks=[Check.of("image", Verdict.WARN, "the image has no shell")], actions=[], made_at=NOW)
+    assert printed(print_plan, plan)[0].split()[:2] == ["warn", "image"]
+
+
 def test_advice_has_each_command_on_its_own_line():
     assert printed(print_advice, str(WAY_OUT))[1:3] == COMMANDS
 
