@@ -239,13 +239,12 @@ def verify(
 @_blocking_command
 def import_(
     *,
-    files: Annotated[
-        list[Path], typer.Argument(metavar="FILE...", help="Output of: temporal workflow show -o json")
-    ],
+    files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="History files, in JSON.")],
 ) -> int:
     """Import runs that predate the audit, from histories that were exported from Temporal.
 
-    Each file holds one history. A run that is already in the audit is not changed.
+    Each file holds one history, as printed by `temporal workflow show -o json`.
+    A run that is already in the audit is not changed.
     """
     code = Exit.OK
     try:
