@@ -8,7 +8,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from replace_etcd.audit.idempotency import Remembered
+from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
@@ -127,7 +127,7 @@ def _state(view: ReplacementView) -> str:
     return "no end recorded"
 
 
-def print_verification(found: Remembered) -> None:
+def print_verification(found: Verification) -> None:
     """Print each problem of the hash chain, a summary, and the hash of the last event."""
     console = Console(soft_wrap=True, highlight=False)
     for problem in found.problems:
