@@ -130,7 +130,7 @@ async def test_answer_to_a_stopped_worker_times_out_with_a_message(
     async with working(client, script):
         run = await waiting(client, script, user_cluster, "approval", require_approval=True)
     with pytest.raises(
-        CliError, match=r"no worker accepted the answer within 0\.5 s, but one may still accept it"
+        CliError, match=r"no worker accepted the answer within 0\.5 s, but a worker may still accept it"
     ) as ended:
         await command.send_answer(user_cluster, "abort", {"by": "ann", "reason": ""})
     assert ended.value.code == Exit.FAILED
