@@ -1,23 +1,36 @@
-"""The connection to Temporal, and the worker's settings, as the environment has them; errors are one sentence."""
+"""The commands' connection to Temporal: settings, requests to a worker, and retries during an outage.
+
+Each expected error becomes a `CliError`, so that the user sees a message and not a traceback.
+"""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import asyncio
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import TypeVar
 
 from pydantic import ValidationError
 from temporalio.client import Client, WorkflowExecutionDescription
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.cli.exits import CliError, Exit, print_message
+from replace_etcd.models import Input, Message
 from replace_etcd.settings import Settings
-from replace_etcd.temporal import replacements, service
+from replace_etcd.temporal import replacements, service, worker_queries
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
+from replace_etcd.temporal.outages import PASSING
+
+T = TypeVar("T")
+M = TypeVar("M", bound=Message)
+MAX_OUTAGE_SECONDS = 60.0
+RETRY_SECONDS = 1.0
 
 
 def settings() -> Settings:
-    """The settings that a worker would read here."""
+    """The settings from the environment, the same that a worker reads."""
     try:
         return Settings()
     except ValidationError as error:
@@ -31,7 +44,7 @@ def task_queue() -> str:
 
 
 def workflow_id_of(name: str) -> str:
-    """The workflow id for what was typed, in the admin cluster that `REPLACE_ETCD_ADMIN_CLUSTER` names."""
+    """The workflow id for a user cluster or id that the user typed, in the configured admin cluster."""
     return replacements.workflow_id_of(name, settings().admin_cluster)
 
 
@@ -57,7 +70,7 @@ async def temporal_errors() -> AsyncIterator[None]:
 
 
 async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescription:
-    """The newest run of a workflow id, as Temporal describes it."""
+    """Describe the newest run of a workflow id; raise `CliError` if Temporal has no such workflow."""
     try:
         return await client.get_workflow_handle(workflow_id).describe()
     except RPCError as error:
@@ -70,7 +83,7 @@ async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescrip
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:
-    """Whether a worker polls the task queue; print a message if none does, or only one of an older version."""
+    """Return whether a worker polls the task queue; warn if none does, or if all workers are of an older version."""
     polls = await replacements.has_worker(client, task_queue)
     if not polls:
         print_message(
@@ -80,3 +93,75 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
     elif not await replacements.waits_have_worker(client, task_queue):
         print_message(replacements.no_worker_for_waits(task_queue))
     return polls
+
+
+async def ask_any_worker(
+    workflow_type: str, request: Input, result: type[M], *, id_prefix: str, summary: str
+) -> tuple[str, M]:
+    """Connect and run a read-only workflow; return the task queue and the result. Fails if no worker polls."""
+    task_queue = settings().task_queue
+    async with connect() as client:
+        if not await replacements.has_worker(client, task_queue):
+            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
+        return task_queue, await ask_worker(
+            client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
+        )
+
+
+async def ask_worker(
+    client: Client,
+    task_queue: str,
+    workflow_type: str,
+    request: Input,
+    result: type[M],
+    *,
+    id_prefix: str,
+    summary: str,
+) -> M:
+    """Run a read-only workflow and return its result; raise `CliError` if the workflow fails or times out."""
+    try:
+        return await worker_queries.ask_worker(
+            client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
+        )
+    except worker_queries.NoAnswer as error:
+        raise CliError(str(error), Exit.FAILED) from None
+
+
+async def retry_during_outage(
+    run: replacements.Handle, call: Callable[[], Awaitable[T]], report: Callable[[str], None] = print_message
+) -> T:
+    """Make a call to Temporal about a run, and repeat the call after a short outage of Temporal.
+
+    The run itself survives any outage. After `MAX_OUTAGE_SECONDS`, a `CliError` says how to follow the run again.
+    """
+    while True:
+        try:
+            return await call()
+        except RPCError as error:
+            if error.status not in PASSING:
+                raise
+            await _wait_for_temporal(run, error, report)
+
+
+async def _wait_for_temporal(
+    run: replacements.Handle, error: RPCError, report: Callable[[str], None]
+) -> None:
+    deadline, reported = time.monotonic() + MAX_OUTAGE_SECONDS, False
+    while time.monotonic() < deadline:
+        await asyncio.sleep(RETRY_SECONDS)
+        try:
+            await run.describe(rpc_timeout=replacements.QUERY_TIMEOUT)
+        except RPCError as latest:
+            error = latest
+        else:
+            if reported:
+                report("Temporal answers again")
+            return
+        if not reported:
+            report(f"Temporal does not answer: {error.message}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
+            reported = True
+    raise CliError(
+        f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {error.message}\n"
+        f"{run.id} continues without this command; follow it with:\n  replace-etcd watch {user_cluster_of(run.id)}",
+        Exit.FAILED,
+    )

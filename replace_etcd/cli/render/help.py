@@ -17,13 +17,14 @@ Row = tuple[str, str]
 
 
 class App(typer.Typer):
-    """A Typer application with plain help, for itself and its commands; errors are left to the caller."""
+    """A Typer application with plain help, for itself and its commands; exceptions propagate to the caller."""
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(cls=_Group, rich_markup_mode=None, pretty_exceptions_enable=False, **options)
+        options.setdefault("cls", PlainGroup)
+        super().__init__(rich_markup_mode=None, pretty_exceptions_enable=False, **options)
 
     def command(self, name: str | None = None, **options: Any) -> Callable[[Any], Any]:
-        """As Typer's, but with plain help."""
+        """Register a command, as Typer does, but with plain help."""
         return super().command(name, cls=_Command, **options)
 
 
@@ -32,12 +33,18 @@ class _Command(TyperCommand):
         _write_parameters(self, ctx, formatter)
 
 
-class _Group(TyperGroup):
+class PlainGroup(TyperGroup):
+    """A group of commands with plain help."""
+
     def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write the group's own options, then its commands."""
         _write_parameters(self, ctx, formatter)
+        _write_rows(self.command_rows(), formatter)
+
+    def command_rows(self) -> list[tuple[str, Row]]:
+        """The heading, name and summary of each command."""
         commands = [(name, command) for name, command in self.commands.items() if not command.hidden]
-        rows = [(_heading(command, "Commands"), (name, _summary(command))) for name, command in commands]
-        _write_rows(rows, formatter)
+        return [(_heading(command, "Commands"), (name, _summary(command))) for name, command in commands]
 
 
 def _write_parameters(command: TyperCommand | TyperGroup, ctx: Any, formatter: Any) -> None:
@@ -55,7 +62,7 @@ def _heading(of: Any, default: str) -> str:
 
 
 def _summary(command: Any) -> str:
-    """The whole first paragraph of its help; Typer would cut it after one line."""
+    """The whole first paragraph of a command's help; Typer would truncate it to one line."""
     return " ".join((command.help or "").partition("\n\n")[0].split())
 
 

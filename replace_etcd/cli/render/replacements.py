@@ -1,4 +1,4 @@
-"""Replacements as text and tables for people."""
+"""Text and tables about replacements: the list, the status of one run, and its outcome."""
 
 from __future__ import annotations
 
@@ -11,21 +11,24 @@ from rich.table import Table
 from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
-from replace_etcd.cli.json_output import TERMINATED
-from replace_etcd.cli.plan_view import print_advice, print_plan, print_plan_to_approve
-from replace_etcd.cli.views import attempt_note, question_lines, step_line
+from replace_etcd.cli.render.json_output import TERMINATED, print_json
+from replace_etcd.cli.render.plan import print_advice, print_plan, print_plan_to_approve
+from replace_etcd.cli.render.progress import attempt_note, question_lines, step_line
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.failed_replicas import FailedReplica
+from replace_etcd.models.janitor import Restored
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from replace_etcd.models.result import Outcome, Progress, Step, one_line
-from replace_etcd.temporal.replacements import Attempt, Ending
+from replace_etcd.temporal.answer_commands import user_cluster_of
+from replace_etcd.temporal.replacements import Attempt, Ending, Handle
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
 
 NOT_WRAPPED = 300
-"""The width where no terminal limits it: a table in a file or a pipe keeps each row on one line."""
+"""The console width for output to a file or a pipe: wide enough to keep each row of a table on one line."""
 
 
 def print_list(console: Console, runs: Sequence[WorkflowExecution], *, filtered: bool = False) -> None:
-    """The replacements that Temporal lists."""
+    """Print the table of `list`, or a hint if there are no replacements."""
     if not runs:
         if filtered:
             console.print("no replacement matches; list all with: replace-etcd list", markup=False)
@@ -58,7 +61,7 @@ def _state(run: WorkflowExecution) -> str:
 
 
 def print_heading(console: Console, described: WorkflowExecutionDescription) -> None:
-    """Which run this is, and how long it has taken."""
+    """Print the ids and the duration of a run."""
     until = described.close_time or datetime.now(UTC)
     seconds = (until - described.start_time).total_seconds()
     state = "ran" if described.close_time else "has been running"
@@ -66,7 +69,7 @@ def print_heading(console: Console, described: WorkflowExecutionDescription) -> 
 
 
 def print_progress(console: Console, workflow_id: str, progress: Progress, attempt: Attempt | None) -> None:
-    """The finished steps, the current one, and what it waits for."""
+    """Print the phase, the finished steps, the current step, and any decision that the run waits for."""
     console.print(f"phase: {progress.phase.value}", markup=False)
     print_steps(console, progress.steps)
     if progress.current:
@@ -79,13 +82,13 @@ def print_progress(console: Console, workflow_id: str, progress: Progress, attem
 
 
 def print_steps(console: Console, steps: Sequence[Step]) -> None:
-    """One line for each finished step."""
+    """Print one line for each finished step."""
     for step in steps:
         console.print(step_line(step), soft_wrap=True)
 
 
 def print_ending(console: Console, ending: Ending) -> None:
-    """The plan if the run only made one, then the outcome with its reason, and what was left."""
+    """Print the plan of a planned or refused run, then the outcome, its reason, and the changes left in place."""
     if ending.outcome is None:
         return
     result = ending.result
@@ -106,3 +109,43 @@ def print_ending(console: Console, ending: Ending) -> None:
         )
     for left in result.left:
         print_advice(console, f"left on purpose: {left}")
+
+
+def print_started(run: Handle, *, as_json: bool) -> None:
+    """Print the ids of a run that was started without `--watch`."""
+    if as_json:
+        print_json({"workflow_id": run.id, "run_id": run.run_id})
+        return
+    console = Console(soft_wrap=True, highlight=False)
+    console.print(f"started {run.id} (run {run.run_id})", markup=False)
+    console.print(f"follow it with: replace-etcd watch {user_cluster_of(run.id)}", markup=False)
+
+
+def print_fleet_started(workflow_id: str, *, as_json: bool) -> None:
+    """Print the workflow id of a run of `--all-failed` or `--node` that was started without `--watch`."""
+    if as_json:
+        print_json({"workflow_id": workflow_id})
+        return
+    console = Console(soft_wrap=True, highlight=False)
+    console.print(f"started {workflow_id}; it waits for approval once the plans are made", markup=False)
+    console.print(f"follow it with: replace-etcd watch {workflow_id}", markup=False)
+
+
+def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> None:
+    """Print a row for each failed replica that a run of `--all-failed` or `--node` has found."""
+    table = Table("USER CLUSTER", "REPLICA", "NODE", "STATE", "REASON", box=None, pad_edge=False)
+    for each in replicas:
+        state = each.state.replace("_", " ")
+        table.add_row(*map(Text, (each.user_cluster, each.replica, each.node, state, each.reason)))
+    if not console.is_terminal:
+        console.width = NOT_WRAPPED * 2
+    console.print(table)
+
+
+def print_taken_over(record: Restored) -> None:
+    """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
+    console = Console(soft_wrap=True, highlight=False)
+    console.print(record.reason, markup=False)
+    for name, items in (("restored", record.restored), ("left", record.left)):
+        if items:
+            console.print(f"{name}: {', '.join(items)}", markup=False)

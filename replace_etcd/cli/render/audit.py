@@ -1,4 +1,4 @@
-"""Replacements from the audit as tables for people."""
+"""The text and tables that the `audit` commands print."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
 from replace_etcd.models.notice import WaitReason
 
 SHORT_ID = 13
-"""As much of a run's id as tells runs apart that were started at the same minute."""
+"""The number of characters of a run id that distinguishes runs started in the same minute."""
 UNLIMITED = 10_000
 COLOURS = {"good": "green", "mild": "yellow", "open": "blue", "bad": "red"}
 WAITS: dict[str, str] = {
@@ -24,7 +25,7 @@ WAITS: dict[str, str] = {
 
 
 def print_page(page: Page) -> None:
-    """One page of the list: a line for each replacement where there is room, else two or more."""
+    """Print one page of `audit list`: one line per replacement, or several lines on a narrow terminal."""
     console = Console(highlight=False)
     if not page.items:
         console.print("no replacement in the audit matches")
@@ -70,7 +71,7 @@ def _narrow(page: Page) -> Table:
 
 
 def print_year(year: Year) -> None:
-    """A line for each month, and a column for each day."""
+    """Print the replacements of a year as a calendar, with a line for each month and a column for each day."""
     console = Console(highlight=False)
     outcomes = "".join(f", {count} {name.replace('_', ' ')}" for name, count in year.outcomes.items())
     console.print(f"{year.year}: {year.total} in all{outcomes}", markup=False)
@@ -89,16 +90,16 @@ def print_year(year: Year) -> None:
         console.print(f"{member.replica} of {member.where} was replaced {member.count} times", markup=False)
 
 
-def print_story(story: ReplacementDetails) -> None:
-    """One replacement with its steps."""
+def print_details(details: ReplacementDetails) -> None:
+    """Print one replacement with a table of its steps."""
     console = Console(highlight=False)
-    view = story.replacement
+    view = details.replacement
     for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):
         console.print(line, markup=False)
     if view.reason:  # not wrapped here, so that a command in it can be copied
         console.print(view.reason, markup=False, soft_wrap=True)
     table = Table("UTC", "took", "attempts", "step", "")
-    for step in story.steps:
+    for step in details.steps:
         table.add_row(
             f"{step.started_at:%H:%M:%S}",
             lasted((step.finished_at - step.started_at).total_seconds()),
@@ -124,3 +125,13 @@ def _state(view: ReplacementView) -> str:
     if view.waiting_for:
         return WAITS.get(view.waiting_for, f"waits for {view.waiting_for}")
     return "no end recorded"
+
+
+def print_verification(found: Verification) -> None:
+    """Print each problem of the hash chain, a summary, and the hash of the last event."""
+    console = Console(soft_wrap=True, highlight=False)
+    for problem in found.problems:
+        console.print(problem, markup=False)
+    verdict = f"{len(found.problems)} problems" if found.problems else "the chain is intact"
+    console.print(f"{found.runs} runs, {found.events} events: {verdict}", markup=False)
+    console.print(f"head {found.head}", markup=False)
