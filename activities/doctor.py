@@ -151,7 +151,7 @@ class DoctorActivities:
             first_pod=f"{stateful_set['metadata']['name']}-0",
         )
         where = f"StatefulSet {stateful_set['metadata']['name']}, container {name}"
-        if (etcd := read_etcd(stateful_set, config_maps)) and etcd.joins_by_itself:
+        if (etcd := read_etcd(stateful_set, config_maps)) and not etcd.joining.edits_flag:
             return f"{where}: {image}, which adds a new member by itself"
         flag = find_flag_anywhere(template, name, config_maps, copy_name(self._tools.settings))
         return f"{where}: {image}, {flag.original}"

@@ -89,7 +89,7 @@ class EtcdMemberActivities:
         if checked is None or checked.error is not None:
             members = await self._survivors.members(target)
             if not is_listed(members, target.member_id):
-                if target.joins_by_itself and not is_sent:
+                if not target.joining.workflow_adds_member and not is_sent:
                     await self._must_not_be_replaced(members, target, attempt)
                 return await self._accept_removal(members, target, attempt)
         may_be_sent, alarm_stands = await self._check_before_removal(target, attempt, record, checked)
@@ -279,7 +279,7 @@ class EtcdMemberActivities:
     @step(attempt=120, total=900)
     async def add_member(self, input: StepInput) -> MemberAdded:
         """Add the member under its name's peer URLs; one that is listed and not started is ours, from a retry."""
-        if input.target.joins_by_itself:
+        if not input.target.joining.workflow_adds_member:
             return await self._wait_for_image(input)
         target = input.target
         async with (

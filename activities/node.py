@@ -208,7 +208,7 @@ class NodeActivities:
     async def _evict(self, attempt: Attempt, target: ReplacementTarget) -> Eviction:
         await attempt.check_before_change()
         try:
-            if not target.is_reconciled:
+            if target.edit_policy.evicts_pod:
                 return await self._tools.cluster.evict(
                     target.user_cluster,
                     target.replica,

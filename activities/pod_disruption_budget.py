@@ -99,7 +99,7 @@ class PodDisruptionBudgetActivities:
         One that a controller writes again stays as it is, and has to keep a quorum of the pods.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
-            if input.target.is_reconciled:
+            if not input.target.edit_policy.allows_edits:
                 await must_keep_quorum(self._tools, input.target)
                 return StepResult(note="left as it is, because its controller would undo a change")
             budget = await self._make_strict(attempt, input)
@@ -162,7 +162,7 @@ class PodDisruptionBudgetActivities:
 
         It does not matter where nobody may change the budget.
         """
-        if attempt.furthest not in JOINING or target.is_reconciled:
+        if attempt.furthest not in JOINING or not target.edit_policy.allows_edits:
             return False
         try:
             members = await self._survivors.members(target)

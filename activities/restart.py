@@ -63,12 +63,7 @@ class RestartActivities:
             stateful_set = await read_stateful_set(self._tools, target)
             if flag_of(stateful_set, target) == target.flag.existing:
                 await release_node(self._tools, attempt, target)
-                own = (
-                    "the template was not edited"
-                    if target.joins_by_itself
-                    else "existing is the template's own flag"
-                )
-                return StepResult(note=f"{own}: nothing to restart")
+                return StepResult(note=f"{target.joining.why_no_restart}: nothing to restart")
             # Or the pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)

@@ -73,10 +73,8 @@ class StatefulSetActivities:
             await keep_copy(self._tools, attempt, target)
             await self._template.edit(attempt, target, decide)
             await self._widen_service(attempt, target)
-        if target.is_reconciled:
-            return StepResult(note="not edited, because its controller would undo that")
-        edited = "" if target.joins_by_itself else f"{target.flag.original} -> {target.flag.existing}, "
-        return StepResult(note=f"{edited}OnDelete")
+        edit = target.joining.describe_edit(target.flag, "OnDelete")
+        return StepResult(note=target.edit_policy.describe_edit(edit))
 
     @step(attempt=90, total=900, gives_back=True)
     async def restore_initial_cluster_state(self, input: StepInput) -> StepResult:
@@ -99,7 +97,7 @@ class StatefulSetActivities:
 
         async with fenced(self._tools, input, defer=True) as attempt:
             await self._template.edit(attempt, target, decide, waits=False)
-        return StepResult(note="it was not edited" if target.joins_by_itself else target.flag.original)
+        return StepResult(note=target.joining.describe_restored_flag(target.flag))
 
     @step(attempt=90, total=900, gives_back=True)
     async def restore_update_strategy(self, input: StepInput) -> LeftInPlace:

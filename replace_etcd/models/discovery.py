@@ -8,6 +8,7 @@ from pydantic import Field
 from replace_etcd.models import Input, Message
 from replace_etcd.models.request import Namespace
 from replace_etcd.models.steps import StepResult
+from replace_etcd.models.variants import Joining, joining_for
 
 WORKFLOW_TYPE = "DiscoverEtcd"
 ID_PREFIX = "discover-etcd."
@@ -73,6 +74,11 @@ class HostedEtcd(Message):
     def joins_by_itself(self) -> bool:
         """Whether replace-etcd replaces its members, but for adding the new one, which the image does."""
         return self.join_method is JoinMethod.IMAGE
+
+    @property
+    def joining(self) -> Joining:
+        """Who would add the new member in a replacement by replace-etcd."""
+        return joining_for(joins_by_itself=self.joins_by_itself)
 
 
 class DiscoveryRequest(Input):

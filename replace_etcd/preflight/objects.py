@@ -150,15 +150,16 @@ async def _find_flag(state: PreflightState) -> None:
     try:
         state.container = container_name(state.stateful_set, settings.container)
         await _read_config_maps(state, template)
-        if state.joins_by_itself:
-            state.flag = nothing_to_edit(template, state.container)
+        if state.joining.edits_flag:
+            state.flag = find_flag_anywhere(template, state.container, state.config_maps, copy_name(settings))
+            evidence = _place_of_flag(state)
         else:
-            copy = copy_name(settings)
-            state.flag = find_flag_anywhere(template, state.container, state.config_maps, copy)
+            state.flag = nothing_to_edit(template, state.container)
+            evidence = "left to the image, and not edited"
     except NotFound as error:
         state.findings.refuse(name, str(error), _set_flag(state, error), fatal=True)
     else:
-        state.findings.ok(name, _place_of_flag(state))
+        state.findings.ok(name, evidence)
 
 
 def _set_flag(state: PreflightState, error: NotFound) -> WayOut:
@@ -185,8 +186,6 @@ def _set_flag(state: PreflightState, error: NotFound) -> WayOut:
 
 def _place_of_flag(state: PreflightState) -> str:
     flag = state.flag
-    if state.joins_by_itself:
-        return "left to the image, and not edited"
     if not is_in_config_map(flag):
         return f"{flag.original!r} at {flag.path} ({state.container})"
     place = f"ConfigMap {flag.original}, key {flag.config_map_key}"

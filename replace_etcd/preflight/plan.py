@@ -6,11 +6,10 @@ from typing import Any
 
 from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
-from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
-from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.plan import Check, Plan, ReplacementTarget, Verdict
-from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
+from replace_etcd.models.request import DrainMode
+from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.credentials.certificates import needed_for
 from replace_etcd.preflight.etcd import check_etcd, check_survivors
 from replace_etcd.preflight.members.resume import original_flag
@@ -94,7 +93,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         utility_node=state.pods[state.survivors[0].pod]["spec"]["nodeName"] if state.volume_to_leave else "",
         pdb=state.pdb_name,
         pdb_uid=state.pdb["metadata"]["uid"] if state.pdb else None,
-        pdb_mode=(PdbMode.KEEP if state.is_reconciled else request.pod_disruption_budget).value,
+        pdb_mode=state.edit_policy.pdb_mode(request.pod_disruption_budget).value,
         drain_mode=(DrainMode.NODE if state.drains_node else DrainMode.REPLICA).value,
         node_lease=state.node_lease,
         cordon_is_ours=state.cordon_is_ours,
@@ -115,7 +114,7 @@ def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
     return Plan(
         diagnosis=state.diagnosis,
         checks=state.findings.checks,
-        actions=_actions(state.request, target) if target else [],
+        actions=actions_of(state.request, target) if target else [],
         drained=state.drained,
         target=target.model_copy(update=unset) if target else None,
         for_steps=for_steps,
@@ -131,107 +130,6 @@ def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
     names = {"pod_fields", "image_user", "resources", "database_bytes"}
     # With another image than the vendor's, 0.2.0 has pinned the security contexts, and its approvals include them.
     return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})
-
-
-def _actions(request: ReplacementRequest, target: ReplacementTarget) -> list[str]:
-    """Return what will be done to which object, in the order of the steps."""
-    if target.volume_to_leave:
-        return _actions_with_new_volume(target)
-    directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
-    emptying = f"empty etcd's directory ({directories}) on {target.claim}"
-    if target.keeps_old_data:
-        emptying = f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
-    actions = [
-        *([] if target.is_reconciled else _editing(target)),
-        f"cordon node {target.node}",
-        f"create the utility Pod on {target.node}, with the volume {target.claim}",
-        *_evicting(request, target),
-        f"drain the rest of {target.node}" if target.drain_mode == DrainMode.NODE else "",
-        f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back",
-        f"{emptying}, then delete the utility Pod",
-        *_joining(target),
-        *(["verify the result"] if target.is_reconciled else _restoring(target)),
-        _deleting_old_data(target) if target.keeps_old_data else "",
-    ]
-    return [action for action in actions if action]
-
-
-def _deleting_old_data(target: ReplacementTarget) -> str:
-    deleting = f"delete {old_data_on_volume(target)}, once the new member has a vote and is verified"
-    if target.claim_is_exclusive:
-        return (
-            f"{deleting}; the claim is ReadWriteOncePod, so the data stays there if etcd's image has no shell"
-        )
-    return deleting
-
-
-def _editing(target: ReplacementTarget) -> list[str]:
-    edited = "" if target.joins_by_itself else f"{target.flag.original} -> {target.flag.existing}, "
-    widened = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
-    return [
-        f"back up PodDisruptionBudget {target.user_cluster}/{target.pdb}",
-        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
-        f"patch StatefulSet {target.user_cluster}: {edited}updateStrategy OnDelete",
-        widened if target.service_to_widen else "",
-    ]
-
-
-def _evicting(request: ReplacementRequest, target: ReplacementTarget) -> list[str]:
-    if target.is_reconciled:
-        return [
-            f"check that {target.replica} still fails, then delete its pod ({target.pod_uid}) without an eviction:"
-            f" PodDisruptionBudget {target.pdb} stays, and refuses every eviction while a member is down"
-        ]
-    kept = request.pod_disruption_budget is PdbMode.KEEP
-    return [
-        ""
-        if kept
-        else f"check that {target.replica} still fails, then delete PodDisruptionBudget {target.pdb}",
-        f"evict pod {target.replica} ({target.pod_uid})",
-        "create a PodDisruptionBudget with maxUnavailable: 0, until the new member is verified",
-    ]
-
-
-def _restoring(target: ReplacementTarget) -> list[str]:
-    strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
-    return [
-        strategy
-        if target.joins_by_itself
-        else f"restore {target.flag.original}, restart {target.replica}, {strategy}",
-        f"restore PodDisruptionBudget {target.user_cluster}/{target.pdb}, verify the result",
-    ]
-
-
-def _actions_with_new_volume(target: ReplacementTarget) -> list[str]:
-    """The same where the volume is left on a dead node; once the pod is elsewhere, the plan is made again."""
-    namespace = target.user_cluster
-    edited = "" if target.joins_by_itself else f"{target.flag.original} -> {target.flag.existing}, "
-    edits = [
-        f"back up PodDisruptionBudget {namespace}/{target.pdb}, and admit no eviction until the end",
-        f"patch StatefulSet {namespace}: {edited}updateStrategy OnDelete",
-    ]
-    return [
-        f"wait until somebody confirms that {target.node} is off",
-        *([] if target.is_reconciled else edits),
-        f"delete pod {target.replica} by force, unless Kubernetes has done so since {target.node} was deleted"
-        if target.node_is_deleted
-        else f"cordon node {target.node}, and delete pod {target.replica} ({target.pod_uid}) by force",
-        f"take a snapshot through a utility Pod on {target.utility_node}",
-        f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back",
-        f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it",
-        f"delete claim {target.claim} ({target.claim_uid}): {target.replica} starts on another node, with a new volume",
-        f"add {target.replica} there as a new member, and restore everything else",
-    ]
-
-
-def _joining(target: ReplacementTarget) -> list[str]:
-    if target.joins_by_itself:
-        return [
-            f"uncordon {target.node}",
-            f"wait until the image of {target.replica} has added it as a new member",
-        ]
-    kind = "learner, promoted when in sync" if target.join_as_learner else "voter"
-    return [f"add {target.member_name} as a {kind}", f"uncordon {target.node}"]
 
 
 def summary(checks: list[Check]) -> str:

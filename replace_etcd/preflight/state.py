@@ -34,6 +34,7 @@ from replace_etcd.models.plan import (
 )
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
+from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
@@ -145,6 +146,16 @@ class PreflightState:
     """Whether there will be another attempt: a temporary error is no refusal then."""
 
     @property
+    def joining(self) -> Joining:
+        """Who adds the new member, and what follows from that."""
+        return joining_for(joins_by_itself=self.joins_by_itself)
+
+    @property
+    def edit_policy(self) -> EditPolicy:
+        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        return edit_policy_for(is_reconciled=self.is_reconciled)
+
+    @property
     def stateful_set_name(self) -> str:
         """The name of the StatefulSet; before it is found, the one to look for first."""
         found: str | None = self.stateful_set.get("metadata", {}).get("name")
@@ -195,8 +206,8 @@ class PreflightState:
 
         An image decides by itself, and etcd lets nobody log in at a learner.
         """
-        decided = self.joins_by_itself or credentials_of(self.etcd_container)
-        return not decided and joins_as_learner(version, self.request.join_as.value)
+        possible = self.joining.workflow_adds_member and not credentials_of(self.etcd_container)
+        return possible and joins_as_learner(version, self.request.join_as.value)
 
     @property
     def drains_node(self) -> bool:

@@ -76,7 +76,7 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
 
 def _check_place_of_old_data(state: PreflightState, target: ReplacementTarget) -> None:
     """The entrypoint of an image that adds its own member may take any file for a member's data."""
-    by_entrypoint = target.joins_by_itself and not state.etcd_container.get("command")
+    by_entrypoint = not (target.joining.workflow_adds_member or state.etcd_container.get("command"))
     if target.keeps_old_data and by_entrypoint and target.data_path == "." and not target.is_removed:
         evidence = (
             f"the old data can only be kept inside the data directory ({old_data_on_volume(target)}), and the image may"

@@ -107,5 +107,5 @@ def judged(etcd: HostedEtcd, stateful_set: Object) -> HostedEtcd:
 
 def _changes_members(etcd: HostedEtcd, stateful_set: Object) -> str:
     spec = stateful_set["spec"]["template"]["spec"]
-    scripts = membership_scripts(spec, joins_by_itself=etcd.joins_by_itself)
+    scripts = membership_scripts(spec, etcd.joining)
     return "; ".join(f"{what} runs `{change}`" for what, _, change in scripts)

@@ -212,7 +212,7 @@ def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str
         edit = f", and {EDIT_STAYS}"
     else:
         member, edit = "the member is removed", f": {EDIT_STAYS}, which is safe for members with data"
-    if target.is_reconciled:
+    if not target.edit_policy.allows_edits:
         return f"{member}; StatefulSet and PodDisruptionBudget were not changed"
     state = f"{member}{edit}"
     if service := target.service_to_widen:

@@ -7,10 +7,9 @@ from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
 from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE as ON_DELETE  # noqa: PLC0414
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
-
-ON_DELETE = {"type": "OnDelete"}
 
 
 def stateful_set_name(target: ReplacementTarget) -> str:
@@ -38,7 +37,7 @@ def must_be_pinned(found: Object | None, target: ReplacementTarget) -> Object:
 
 def strategy_meanwhile(target: ReplacementTarget) -> Object:
     """Return the update strategy during the replacement: `OnDelete`, unless a controller would undo the edit."""
-    return target.update_strategy if target.is_reconciled else ON_DELETE
+    return target.edit_policy.update_strategy(target.update_strategy)
 
 
 def on_delete_stays(pods: list[str]) -> str:
@@ -145,7 +144,7 @@ def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
 
     A survivor of an older template may have any other text, or none: it counts as not edited.
     """
-    if target.joins_by_itself:
+    if not target.joining.edits_flag:
         return target.flag.original
     if is_in_config_map(target.flag):
         text = flag_in_config_map_of(pod, target.container, target.flag)

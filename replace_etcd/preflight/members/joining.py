@@ -70,7 +70,7 @@ def _identity(state: PreflightState) -> str:
 
 
 def _discovery(state: PreflightState) -> str:
-    if state.joins_by_itself or not _option(state, "discovery"):
+    if not state.joining.workflow_adds_member or not _option(state, "discovery"):
         return ""
     return "the template has --discovery, with which etcd joins no existing cluster"
 

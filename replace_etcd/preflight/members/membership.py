@@ -69,7 +69,7 @@ def check_initial_cluster(state: PreflightState) -> None:
         return
     name, listed = "--initial-cluster", _listed_then(state)
     given = _initial_cluster(state)
-    if not given and state.joins_by_itself:
+    if not given and not state.joining.workflow_adds_member:
         state.findings.ok(name, "left to the image")
         return
     if not given:

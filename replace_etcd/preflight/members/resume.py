@@ -113,7 +113,7 @@ async def _chain(state: PreflightState, record: Record) -> Chain:
 def original_flag(state: PreflightState) -> FlagPlace:
     """Return the flag as it was before the first edit: from the record, or from the survivors' pods."""
     flag, target = state.flag, _target(state)
-    if state.joins_by_itself:
+    if not state.joining.edits_flag:
         return flag
     if target is not None and flag.original in (target.flag.original, target.flag.existing):
         return target.flag

@@ -25,7 +25,7 @@ ASK_AGAIN_SECONDS = 0.3
 
 async def check_eviction(state: PreflightState) -> None:
     """Check whether the failed pod could be evicted while its budget exists, which may have to stay."""
-    if state.is_reconciled:
+    if not state.edit_policy.evicts_pod:
         evidence = (
             f"{state.replica} is deleted by its uid: the budget stays, and refuses while a member is down"
         )

@@ -28,10 +28,10 @@ async def check_budget(state: PreflightState) -> None:
         state.pdb = await find_budget(state.tools, state.stateful_set)
     if state.pdb is not None:
         state.pdb_name = state.pdb["metadata"]["name"]
-    if state.is_reconciled:
-        _judge_lasting_budget(state)
+    if state.edit_policy.allows_edits:
+        _report_editable_budget(state)
     else:
-        _report(state)
+        _check_reconciled_budget(state)
 
 
 async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
@@ -61,7 +61,7 @@ def _keeps_quorum(budget: Object | None, voters: int) -> bool:
     return is_counted and bool(status.get("desiredHealthy", 0) >= quorum(voters))
 
 
-def _judge_lasting_budget(state: PreflightState) -> None:
+def _check_reconciled_budget(state: PreflightState) -> None:
     """After the removal nothing is refused for it: the new member is what helps."""
     limit = _limit(state.pdb) if state.pdb else "there is none"
     evidence = f"{state.pdb_name}: {limit}; its controller would undo a change, so it stays"
@@ -75,7 +75,7 @@ def _judge_lasting_budget(state: PreflightState) -> None:
 
 async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
     """`NotYet` while a budget that nobody may change does not protect the survivors; nothing of any other."""
-    if not target.is_reconciled or target.is_removed:
+    if target.edit_policy.allows_edits or target.is_removed:
         return
     budget = await tools.cluster.get(PDB, target.pdb, target.user_cluster)
     if not _keeps_quorum(budget, target.voters):
@@ -97,7 +97,7 @@ def _labels(pod: Object) -> dict[str, str]:
     return pod["metadata"].get("labels") or {}
 
 
-def _report(state: PreflightState) -> None:
+def _report_editable_budget(state: PreflightState) -> None:
     budget = state.pdb_name
     if state.pdb is None:
         evidence = f"there is no {budget}; a temporary one protects the survivors during the replacement"

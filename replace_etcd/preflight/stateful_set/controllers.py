@@ -18,18 +18,19 @@ def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> boo
     if etcd is None:
         return False
     signs = ", ".join(etcd.evidence)
-    # The `existing` that an unfinished replacement has set does not hand the adding over to the image.
+    # An unfinished replacement may have set `existing` itself. That does not make the image the one to add the member.
     begun = state.record.target if state.record else None
-    adds_already = etcd.joins_by_itself and begun is not None and not begun.joins_by_itself
-    if etcd.join_method is JoinMethod.ADDED or adds_already:
+    workflow_began_adding = etcd.joins_by_itself and begun is not None and not begun.joins_by_itself
+    if etcd.join_method is JoinMethod.ADDED or workflow_began_adding:
         product = f"{etcd.recognised_as}: {signs}" if signs else "no known product"
         state.findings.ok(NAME, f"{ADDS} ({product})")
         return False
-    does = "adds members by itself in" if etcd.joins_by_itself else "manages"
-    evidence = f"{etcd.recognised_as} {does} {etcd.namespace}/{etcd.name}: {signs}"
-    if etcd.joins_by_itself:
+    found = f"{etcd.namespace}/{etcd.name}: {signs}"
+    if etcd.join_method is JoinMethod.IMAGE:
         state.joins_by_itself, state.is_reconciled = True, etcd.is_reconciled
+        evidence = f"{etcd.recognised_as} adds members by itself in {found}"
         state.findings.ok(NAME, f"{evidence}; it adds the new one, and replace-etcd does the rest")
         return False
+    evidence = f"{etcd.recognised_as} manages {found}"
     state.findings.refuse(NAME, evidence, f"its own way: {etcd.own_way}", fatal=True)
     return True

@@ -15,12 +15,14 @@ from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin
 from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
 from replace_etcd.kubernetes.shapes.variables import Variable, in_template, variables_of
+from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
 
 _OPTION = re.compile(r"(?<!\S)--?([a-z][a-z0-9-]+)")
 _FORCE = re.compile(r"\s*(?<!\S)--?force-new-cluster(?![\w-])(?:=(\S+))?")
 _FORCED = "ETCD_FORCE_NEW_CLUSTER"
+_KINDS = {"initContainers": "init container", "containers": "container"}
 _TRUE = ("1", "t", "true")
 MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\s+restore\b")
 
@@ -209,7 +211,7 @@ def _without(path: str, text: str) -> Patch:
 async def _other_membership_changes(state: PreflightState) -> None:
     """Refuse a script of the pod that adds or removes members, or fills the directory: two would be at work."""
     spec, name = state.stateful_set["spec"]["template"]["spec"], "membership"
-    found = list(membership_scripts(spec, joins_by_itself=state.joins_by_itself))
+    found = list(membership_scripts(spec, state.joining))
     if found:
         said = "; ".join(f"{what} runs `{change}`" for what, _, change in found)
         evidence = f"{said}; nobody else may change the members during the replacement"
@@ -225,23 +227,19 @@ async def _other_membership_changes(state: PreflightState) -> None:
         state.findings.refuse(name, evidence, way_out)
         return
     others = [container["name"] for container in spec.get("initContainers") or []]
-    evidence = "nothing in the pod template changes members"
-    if state.joins_by_itself:
-        evidence = "nothing changes members but the image, before etcd starts"
+    evidence = state.joining.membership_evidence
     state.findings.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
 
 
-def membership_scripts(spec: Object, *, joins_by_itself: bool) -> Iterator[tuple[str, str, str]]:
+def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, str, str]]:
     """Find the scripts that change members: what it is, the JSON pointer to remove, and the command in it.
 
     An init container is none of them where it is what adds the new member.
     """
     base = "/spec/template/spec"
-    for field, kind in (("initContainers", "init container"), ("containers", "container")):
+    for field in joining.containers_without_member_changes:
         for index, container in enumerate(spec.get(field) or []):
-            what, pointer = f"{kind} {container['name']}", f"{base}/{field}/{index}"
-            if joins_by_itself and field == "initContainers":
-                continue
+            what, pointer = f"{_KINDS[field]} {container['name']}", f"{base}/{field}/{index}"
             if change := _change(arguments(container)):
                 yield what, pointer if field == "initContainers" else "", change
                 continue

@@ -15,13 +15,10 @@ SOON = timedelta(minutes=1)
 
 def check_managers(state: PreflightState) -> None:
     """Refuse a controller that applies flag or strategy: it would overwrite the edit. A person is only warned."""
-    if state.is_reconciled:
+    if not state.edit_policy.allows_edits:
         state.findings.ok(NAME, "its controller would undo an edit, so nothing is edited")
         return
-    fields = [state.flag.path, "/spec/updateStrategy"]
-    if state.joins_by_itself:  # one such product applies an empty updateStrategy: the type stays as it is
-        fields = ["/spec/updateStrategy/type"]
-    found = owners(state.stateful_set, fields)
+    found = owners(state.stateful_set, state.joining.edited_fields(state.flag))
     others = [owner for owner in found if owner.manager != FIELD_MANAGER]
     applying = [owner for owner in others if owner.applies]
     controllers = [owner for owner in applying if not is_run_by_people(owner)]

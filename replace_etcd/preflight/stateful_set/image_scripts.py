@@ -51,7 +51,7 @@ async def check_image_scripts(state: PreflightState) -> None:
 async def _check_entrypoint(state: PreflightState) -> None:
     container = state.etcd_container
     scripts = await _read(state, container, list(ENTRYPOINT))
-    if state.joins_by_itself:
+    if not state.joining.workflow_adds_member:
         # Only now are the ConfigMaps read, which may set the state.
         why = why_not_adding(state.stateful_set, container)
         why = why or (f"the image has no scripts in {SCRIPTS}" if scripts == "" else "")
@@ -59,7 +59,7 @@ async def _check_entrypoint(state: PreflightState) -> None:
             return
     if scripts is None:
         state.findings.warn(NAME, f"no survivor runs {container['image']}, so its entrypoint was not read")
-    elif scripts and not state.joins_by_itself and ACCEPTS_LISTED_MEMBER not in scripts:
+    elif scripts and state.joining.workflow_adds_member and ACCEPTS_LISTED_MEMBER not in scripts:
         evidence = (
             f"the entrypoint of {container['image']} adds its member only with {VARIABLE}=existing in the pod"
             " template, and fails if replace-etcd has added it"
@@ -116,7 +116,7 @@ async def _check_hooks(state: PreflightState) -> None:
             continue
         does = "was not read, and may remove the member" if text is None else "runs `member remove`"
         evidence = f"{', '.join(paths)} in container {container['name']} {does}"
-        if state.joins_by_itself:
+        if not state.joining.edits_flag:
             state.findings.warn(
                 name, f"{evidence}; the image adds the member again, and the new pod is not restarted"
             )

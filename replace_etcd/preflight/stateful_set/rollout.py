@@ -43,12 +43,13 @@ async def check_rollout(state: PreflightState) -> None:
         state.findings.ok(NAME, "every pod has the template's revision")
         return
     evidence = _evidence(state, behind)
-    edited = is_half_done(state) and not state.is_reconciled
+    is_editable = state.edit_policy.allows_edits
+    edited = is_half_done(state) and is_editable
     if edited and all(only_the_flag_differs(state, state.pods[name]) for name in behind):
         state.findings.warn(NAME, f"{evidence}; only the flag differs, because of an unfinished replacement")
     elif edited and _is_template_of_record(state):
         state.findings.warn(NAME, f"{evidence}; the unfinished replacement has begun with this template")
-    elif state.is_reconciled and state.is_removed:  # a rollout may wait for the pod that lacks its member
+    elif not is_editable and state.is_removed:  # a rollout may wait for the pod that lacks its member
         state.findings.warn(NAME, f"{evidence}; the new member is needed all the same")
     elif state.cause is not None and state.cause.cure is Cure.WAIT and _would_be_restarted(state):
         evidence += f"; {state.replica} may only be restarting for the rollout"
@@ -70,7 +71,7 @@ def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> N
     """Judge a template that at least one survivor does not have."""
     findings, waiting = state.findings, _would_be_restarted(state)
     proof = _proof_of_template(state, behind)
-    if waiting and state.is_reconciled:
+    if waiting and not state.edit_policy.allows_edits:
         evidence += f"; its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
         way_out = "wait until the rollout has ended; change nothing in the template while a member is down"
         findings.refuse(NAME, evidence, way_out)

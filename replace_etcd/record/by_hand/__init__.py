@@ -9,7 +9,7 @@ from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
 from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import one_line
-from replace_etcd.record.by_hand.completion import Completion
+from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
 from replace_etcd.record.by_hand.names import basics
 from replace_etcd.record.by_hand.rollback import Rollback
 from replace_etcd.record.by_hand.shell import (
@@ -41,10 +41,6 @@ STOPPED = (
     "The replacement has stopped here. The PodDisruptionBudget exists. Unless the last sentence says otherwise,"
     " there is no utility Pod."
 )
-STOPPED_REMOVED = (
-    "{node} is schedulable. If {replica} restarts again and again with existing, that is harmless."
-)
-STOPPED_IMAGE = "{node} is schedulable: {replica} may start, and its image may add the new member."
 STOPPED_UNKNOWN = (
     "{node} stays cordoned until it is certain that the member is removed: {replica} must not start before"
     " that."
@@ -79,64 +75,51 @@ def _opening(record: Record, settings: Settings) -> str:
 def _state(record: Record) -> str:
     """Describe the state, and what must not be done now."""
     furthest = _furthest(record)
-    joins_by_itself = record.target is not None and record.target.joins_by_itself
+    completion = _completion(record.target)
+    is_edited = record.target is None or record.target.edit_policy.allows_edits
     sentences = [STATES.get(furthest, BEFORE)]
     if furthest in STATES and _has_stopped(record):
-        removed = STOPPED_IMAGE if joins_by_itself else STOPPED_REMOVED
-        sentences += [STOPPED, STOPPED_UNKNOWN if furthest is Phase.REMOVING else removed]
+        sentences += [STOPPED, STOPPED_UNKNOWN if furthest is Phase.REMOVING else completion.NODE_AFTER_STOP]
     if furthest in STATES and furthest not in REJOINED:
         sentences.append(NEVER)
     facts = {
         "id": record.member_id,
         "replica": record.replica,
         "node": record.node,
-        "edits": _edits(record.target),
+        "edits": completion.EDITS_TO_KEEP if is_edited else "",
         "cleaning": "It needs a new volume next."
         if record.target is not None and record.target.volume_to_leave
         else "Its data directory has to be emptied next.",
-        "adding": "Its image adds the new member."
-        if joins_by_itself
-        else "The new member has to be added next.",
+        "adding": completion.NEXT_AFTER_WIPE,
     }
     state = [sentence.format(**facts) for sentence in sentences]
     return remark(" ".join([*state, f"Why it stopped: {one_line(record.reason)}" if record.reason else ""]))
 
 
-def _edits(target: ReplacementTarget | None) -> str:
-    """Return what must not be undone."""
-    if target is not None and target.is_reconciled:
-        return ""
-    flag = "" if target is not None and target.joins_by_itself else "set the flag back to new, "
-    return f"{flag}change updateStrategy from OnDelete, "
+def _completion(target: ReplacementTarget | None) -> type[Completion]:
+    """Choose the steps after the removal, by who adds the new member."""
+    return Completion if target is None or target.joining.workflow_adds_member else CompletionByImage
 
 
 def _steps(record: Record, settings: Settings) -> list[Step]:
     target = record.target
     if target is None or not target.survivors:
         return _without_target(record, settings)
-    furthest = _furthest(record)
-    if furthest not in PAST_THE_REMOVAL:
-        return _roll_back(Rollback(record, target, settings))
-    steps = Completion(record, target, settings)
-    if furthest in REJOINED:
-        return [*steps.begin(), steps.free_node(), *_restore(steps)]
-    return [
-        *steps.begin(),
-        *([] if target.is_reconciled else [steps.check_edit()]),
-        *_complete(steps, furthest, stopped=_has_stopped(record)),
-        steps.join(),
-        *_restore(steps),
-    ]
+    if _furthest(record) in PAST_THE_REMOVAL:
+        steps = _complete(_completion(target)(record, target, settings))
+    else:
+        steps = _roll_back(Rollback(record, target, settings))
+    return [step for step in steps if target.edit_policy.allows_edits or not step.needs_editable_objects]
 
 
 def _roll_back(steps: Rollback) -> list[Step]:
-    """Return the compensations in their order (docs/contract.md, Stop and resume, 2)."""
+    """Return the steps of a rollback, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
     return [
         *steps.begin(),
         steps.check_member_is_listed(),
         *steps.budget(),
-        *([] if steps.target.is_reconciled else [steps.restore_template()]),
-        *([] if steps.target.joins_by_itself else [steps.restore_pod()]),
+        steps.restore_template(),
+        *([steps.restore_pod()] if steps.target.joining.edits_flag else []),
         steps.delete_utility_pod(),
         steps.free_node(),
         *steps.restore_service(),
@@ -144,46 +127,27 @@ def _roll_back(steps: Rollback) -> list[Step]:
     ]
 
 
-def _complete(steps: Completion, furthest: Phase, *, stopped: bool) -> list[Step]:
-    """Return the steps from the removal to the start of the new member, without those that are certainly done.
-
-    A replacement that has stopped has uncordoned the node, and the pod may have started on the directory: it is emptied
-    again.
-    """
-    if steps.target.joins_by_itself:
-        return _leave_to_image(steps, furthest)
-    found: list[Step] = []
-    if furthest is Phase.REMOVING:
-        found.append(steps.remove())
-    if furthest in (Phase.REMOVING, Phase.CLEANING):
-        found += steps.disarm()
-    if furthest is Phase.REJOINING and not stopped:
-        found += [steps.free_node(), steps.wait_for_start()]
-    if furthest is Phase.REJOINING or (furthest is Phase.ADDING and stopped):
-        found.append(steps.remove_unstarted())
-    if furthest is not Phase.ADDING or stopped:
-        found += steps.empty_directory()
-    return [*found, steps.add(), steps.free_node()]
-
-
-def _leave_to_image(steps: Completion, furthest: Phase) -> list[Step]:
-    """Return the same where the image adds the new member, as soon as its pod may start on an empty directory.
-
-    Where that may have begun, it gets time to end: nothing is removed or wiped that has started.
-    """
-    if furthest is Phase.REMOVING:
-        found = [steps.remove(), *steps.disarm()]
-    elif furthest is Phase.CLEANING:
-        found = steps.disarm()
+def _complete(steps: Completion) -> list[Step]:
+    """Return the steps that finish a replacement whose member is, or may be, removed."""
+    furthest = _furthest(steps.record)
+    if furthest in REJOINED:
+        join = [steps.free_node()]
     else:
-        found = [steps.free_node(), steps.wait_for_start(), steps.remove_unstarted()]
-    return [*found, *steps.empty_directory(), steps.free_node()]
-
-
-def _restore(steps: Completion) -> list[Step]:
-    strategy = [] if steps.target.is_reconciled else [steps.restore_strategy()]
-    restored = [*steps.restore_flag(), *steps.budget(), *strategy, *steps.restore_service()]
-    return [*restored, *steps.delete_old_data(), *steps.end(replaced=True)]
+        join = [
+            steps.check_edit(),
+            *steps.until_start(furthest, stopped=_has_stopped(steps.record)),
+            steps.join(),
+        ]
+    return [
+        *steps.begin(),
+        *join,
+        *steps.restore_flag(),
+        *steps.budget(),
+        steps.restore_strategy(),
+        *steps.restore_service(),
+        *steps.delete_old_data(),
+        *steps.end(replaced=True),
+    ]
 
 
 def _without_target(record: Record, settings: Settings) -> list[Step]:

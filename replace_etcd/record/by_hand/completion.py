@@ -20,6 +20,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     old_data_on_volume,
     wipe_command,
 )
+from replace_etcd.models.phase import Phase
 from replace_etcd.record.by_hand.names import as_printed, pods
 from replace_etcd.record.by_hand.shell import (
     Step,
@@ -36,12 +37,36 @@ UNLESS_LISTED = "Does nothing if the new member is listed already."
 class Completion(Steps):
     """From the removal to as many voters as there were."""
 
+    NEXT_AFTER_WIPE = "The new member has to be added next."
+    NODE_AFTER_STOP = (
+        "{node} is schedulable. If {replica} restarts again and again with existing, that is harmless."
+    )
+    EDITS_TO_KEEP = "set the flag back to new, change updateStrategy from OnDelete, "
+    HOW_IT_JOINS = "A learner is promoted as soon as it is in sync; until then etcd refuses, and the command is repeated."
+
+    def until_start(self, furthest: Phase, *, stopped: bool) -> list[Step]:
+        """Return the steps from the removal to the start of the new member, except those that are certainly done.
+
+        A replacement that has stopped has uncordoned the node, so the pod may have written to the data directory. The
+        directory is then emptied again.
+        """
+        steps: list[Step] = []
+        if furthest is Phase.REMOVING:
+            steps.append(self.remove())
+        if furthest in (Phase.REMOVING, Phase.CLEANING):
+            steps += self.disarm()
+        if furthest is Phase.REJOINING and not stopped:
+            steps += [self.free_node(), self.wait_for_start()]
+        if furthest is Phase.REJOINING or (furthest is Phase.ADDING and stopped):
+            steps.append(self.remove_unstarted())
+        if furthest is not Phase.ADDING or stopped:
+            steps += self.empty_directory()
+        return [*steps, self.add(), self.free_node()]
+
     def check_edit(self) -> Step:
         """`existing` and `OnDelete` are safe until the new member is a voter."""
         flag = self.target.flag
         commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)])]
-        if self.target.joins_by_itself:
-            return Step("Make sure that updateStrategy is OnDelete.", [*commands, "wait_until observed"])
         if self.has_flag:
             edit = self.patch_template([tested(flag.path, flag.original), replaced(flag.path, flag.existing)])
             commands += self.make_copy()
@@ -55,6 +80,7 @@ class Completion(Steps):
         return Step(
             f"Make sure that updateStrategy is OnDelete, and the flag existing, also in pod {self.target.replica}.",
             commands,
+            needs_editable_objects=True,
         )
 
     def remove(self) -> Step:
@@ -217,14 +243,7 @@ class Completion(Steps):
     def join(self) -> Step:
         """Wait until the new member has started, is in sync, and is a voter."""
         promote = f'etcdctl_in {self.survivor} member promote "$(new_id)" || true'
-        wait, explanation = (
-            "wait_until voter",
-            (
-                "A learner is promoted as soon as it is in sync; until then etcd refuses, and the command is repeated."
-            ),
-        )
-        if self.target.joins_by_itself:
-            explanation = f"The image of {self.target.replica} adds it: do not add it by hand."
+        wait, explanation = "wait_until voter", self.HOW_IT_JOINS.format(replica=self.target.replica)
         if self.target.join_as_learner:
             wait = f"until voter; do {promote}; sleep 1; done"
         return Step(
@@ -281,4 +300,32 @@ class Completion(Steps):
         return Step(
             f"Restore the update strategy: {self.target.update_strategy}.",
             ["wait_until observed", f"pods_match_template &&\n  {strategy} ||\n  stop {quote(why)}"],
+            needs_editable_objects=True,
         )
+
+
+class CompletionByImage(Completion):
+    """The steps after the removal if the etcd image adds the new member, when its pod starts on an empty directory."""
+
+    NEXT_AFTER_WIPE = "Its image adds the new member."
+    NODE_AFTER_STOP = "{node} is schedulable: {replica} may start, and its image may add the new member."
+    EDITS_TO_KEEP = "change updateStrategy from OnDelete, "
+    HOW_IT_JOINS = "The image of {replica} adds it: do not add it by hand."
+
+    def until_start(self, furthest: Phase, *, stopped: bool) -> list[Step]:  # noqa: ARG002
+        """Return the steps from the removal to the start of the pod.
+
+        If the image may already be adding the member, it is given time: a started member is never removed or wiped.
+        """
+        if furthest is Phase.REMOVING:
+            steps = [self.remove(), *self.disarm()]
+        elif furthest is Phase.CLEANING:
+            steps = self.disarm()
+        else:
+            steps = [self.free_node(), self.wait_for_start(), self.remove_unstarted()]
+        return [*steps, *self.empty_directory(), self.free_node()]
+
+    def check_edit(self) -> Step:
+        """Return the step that sets `OnDelete` again, in case somebody reverted it. The flag is not edited."""
+        commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)]), "wait_until observed"]
+        return Step("Make sure that updateStrategy is OnDelete.", commands, needs_editable_objects=True)

@@ -24,14 +24,15 @@ class Rollback(Steps):
             f'for pod in {survivors}; do [ "$(flag_in "$pod")" != {as_printed(flag.existing)} ]'
             f" || stop {quote(why)}; done"
         )
-        if target.joins_by_itself or not self.has_flag:
-            return Step("Restore the update strategy.", self._restore_strategy())
+        if not self.has_flag:
+            return Step("Restore the update strategy.", self._restore_strategy(), needs_editable_objects=True)
         back = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
         patch = self.patch_template([*back, replaced("/spec/updateStrategy", ON_DELETE)])
         return Step(
             "Restore the flag, and then the update strategy.",
             [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}', *self._restore_strategy()],
             explanation=f"Afterwards the flag is {flag.original}, and the update strategy {target.update_strategy}.",
+            needs_editable_objects=True,
         )
 
     def _restore_strategy(self) -> list[str]:

@@ -29,6 +29,8 @@ class Step:
     explanation: str = ""
     aside: str = ""
     only_if: str = ""
+    needs_editable_objects: bool = False
+    """Whether the step is omitted if a controller reverts edits of the StatefulSet and the PodDisruptionBudget."""
 
 
 @lru_cache(maxsize=1024)  # the text is made again at every change of the record

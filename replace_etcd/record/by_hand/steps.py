@@ -125,18 +125,20 @@ class Steps:
     def budget(self) -> list[Step]:
         """Create the budget if it is gone, replace the temporary one; this is always safe."""
         backup, name = self.record.backup, self.target.pdb
-        if backup is None or self.target.is_reconciled:
+        if backup is None:
             return []
         if backup.manifest is None:
             temporary = f"field pdb {quote(name)} '{{.metadata.annotations}}' | grep -q {TEMPORARY}"
             delete = f"if {temporary}; then {self.kubectl} delete pdb {quote(name)}; fi"
-            return [Step("There was no PodDisruptionBudget: delete the temporary one.", [delete])]
+            title = "There was no PodDisruptionBudget: delete the temporary one."
+            return [Step(title, [delete], needs_editable_objects=True)]
         verb = f"verb=create; [ -z \"$(field pdb {quote(name)} '{{.metadata.name}}')\" ] || verb=replace"
         return [
             Step(
                 f"Restore PodDisruptionBudget {name} from its backup.",
                 [verb, fed(f'{self.kubectl} "$verb"', backup.manifest)],
                 explanation="This is always safe. If somebody has changed it on purpose since, leave this step out.",
+                needs_editable_objects=True,
             )
         ]
 

@@ -1,0 +1,113 @@
+"""The list of actions that a plan shows before approval: what will be done to which object. No I/O."""
+
+from dataclasses import dataclass
+
+from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
+from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
+from replace_etcd.models.target import ReplacementTarget
+
+
+@dataclass(frozen=True)
+class _ObjectActions:
+    """The actions that depend on whether the StatefulSet and the PodDisruptionBudget may be edited."""
+
+    edit: list[str]
+    edit_for_new_volume: list[str]
+    evict: list[str]
+    restore: list[str]
+
+
+def actions_of(request: ReplacementRequest, target: ReplacementTarget) -> list[str]:
+    """Return the actions of the replacement, in the order of its steps."""
+    objects = _with_edits(request, target) if target.edit_policy.allows_edits else _without_edits(target)
+    if target.volume_to_leave:
+        return _with_new_volume(target, objects)
+    directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
+    emptying = f"empty etcd's directory ({directories}) on {target.claim}"
+    if target.keeps_old_data:
+        emptying = f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
+    actions = [
+        *objects.edit,
+        f"cordon node {target.node}",
+        f"create the utility Pod on {target.node}, with the volume {target.claim}",
+        *objects.evict,
+        f"drain the rest of {target.node}" if target.drain_mode == DrainMode.NODE else "",
+        _removal(target),
+        f"{emptying}, then delete the utility Pod",
+        *target.joining.describe_joining(
+            replica=target.replica,
+            member=target.member_name,
+            node=target.node,
+            as_learner=target.join_as_learner,
+        ),
+        *objects.restore,
+        _deletion_of_old_data(target) if target.keeps_old_data else "",
+    ]
+    return [action for action in actions if action]
+
+
+def _with_new_volume(target: ReplacementTarget, objects: _ObjectActions) -> list[str]:
+    """Return the actions if the volume is left on a dead node. Once the pod is on another node, a new plan is made."""
+    return [
+        f"wait until somebody confirms that {target.node} is off",
+        *objects.edit_for_new_volume,
+        f"delete pod {target.replica} by force, unless Kubernetes has done so since {target.node} was deleted"
+        if target.node_is_deleted
+        else f"cordon node {target.node}, and delete pod {target.replica} ({target.pod_uid}) by force",
+        f"take a snapshot through a utility Pod on {target.utility_node}",
+        _removal(target),
+        f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it",
+        f"delete claim {target.claim} ({target.claim_uid}): {target.replica} starts on another node, with a new volume",
+        f"add {target.replica} there as a new member, and restore everything else",
+    ]
+
+
+def _with_edits(request: ReplacementRequest, target: ReplacementTarget) -> _ObjectActions:
+    flag, joining = target.flag, target.joining
+    pdb = f"PodDisruptionBudget {target.user_cluster}/{target.pdb}"
+    patch = (
+        f"patch StatefulSet {target.user_cluster}: {joining.describe_edit(flag, 'updateStrategy OnDelete')}"
+    )
+    widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
+    delete_pdb = f"check that {target.replica} still fails, then delete PodDisruptionBudget {target.pdb}"
+    strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
+    return _ObjectActions(
+        edit=[
+            f"back up {pdb}",
+            f"copy ConfigMap {flag.original}, with the flag existing" if needs_copy(target) else "",
+            patch,
+            widen if target.service_to_widen else "",
+        ],
+        edit_for_new_volume=[f"back up {pdb}, and admit no eviction until the end", patch],
+        evict=[
+            "" if request.pod_disruption_budget is PdbMode.KEEP else delete_pdb,
+            f"evict pod {target.replica} ({target.pod_uid})",
+            "create a PodDisruptionBudget with maxUnavailable: 0, until the new member is verified",
+        ],
+        restore=[
+            joining.describe_restore(flag, target.replica, strategy),
+            f"restore {pdb}, verify the result",
+        ],
+    )
+
+
+def _without_edits(target: ReplacementTarget) -> _ObjectActions:
+    delete_pod = (
+        f"check that {target.replica} still fails, then delete its pod ({target.pod_uid}) without an eviction:"
+        f" PodDisruptionBudget {target.pdb} stays, and refuses every eviction while a member is down"
+    )
+    return _ObjectActions(edit=[], edit_for_new_volume=[], evict=[delete_pod], restore=["verify the result"])
+
+
+def _removal(target: ReplacementTarget) -> str:
+    return f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back"
+
+
+def _deletion_of_old_data(target: ReplacementTarget) -> str:
+    delete = f"delete {old_data_on_volume(target)}, once the new member has a vote and is verified"
+    if target.claim_is_exclusive:
+        return (
+            f"{delete}; the claim is ReadWriteOncePod, so the data stays there if etcd's image has no shell"
+        )
+    return delete
