@@ -1,4 +1,4 @@
-"""The worker's own state: its admin cluster, its rights, its settings, and how it reaches an etcd. Read-only."""
+"""The read-only activity of `doctor`: checks the worker's admin cluster, permissions, settings and access to etcd."""
 
 import os
 from contextlib import suppress
@@ -34,14 +34,14 @@ from replace_etcd.toolbox import Toolbox
 
 
 class DoctorActivities:
-    """The step that examines the worker itself."""
+    """The activity that checks the worker's own setup."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
     @step(attempt=30, total=60, priority=FIRST)
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:
-        """Run every check; one that fails with an error is a finding, and the others still run."""
+        """Run every check of the worker's setup. An error in a check is reported as a refusal, and the others run."""
         findings = Findings()
         checks = [self._admin_cluster, self._rights, self._janitor, self._stop, self._settings]
         if request.user_cluster:
@@ -71,7 +71,7 @@ class DoctorActivities:
 
     async def _rights_in(self, user_cluster: str) -> list[Right]:
         settings, found = self._tools.settings, None
-        with suppress(Forbidden):  # that right is among the missing ones
+        with suppress(Forbidden):  # the permission check reports this permission as missing
             found = (await find_stateful_set(self._tools, user_cluster)).stateful_set
         is_vendors = is_of_runbook(found or {}, settings.stateful_set)
         if found:
@@ -79,14 +79,14 @@ class DoctorActivities:
         return rights(settings, user_cluster, whole_node=True, is_vendors=is_vendors)
 
     async def _janitor(self, findings: Findings, _: str) -> None:
-        """Its Schedule also runs if it can find nothing."""
+        """Check the janitor's permissions: its Schedule runs without an error even if it may not list any record."""
         wanted = janitor_rights(self._tools.settings)
         if not wanted:
             return
         missing = await missing_rights(self._tools, wanted)
         evidence = evidence_of(missing, len(wanted))
         if missing:
-            evidence += "; runs that are ended from outside would not be restored"
+            evidence += "; the changes of a terminated replacement would not be restored"
         findings.judge("permissions, janitor", not missing, evidence, GRANT_LIST)
 
     async def _stop(self, findings: Findings, _: str) -> None:
@@ -94,7 +94,7 @@ class DoctorActivities:
         way_out = (
             f"ask who created it; deleting ConfigMap {self._tools.settings.stop_config_map} lifts the stop"
         )
-        findings.judge("stop for the fleet", reason is None, reason or "there is no stop", way_out)
+        findings.judge("stop for the fleet", reason is None, reason or "replacements are allowed", way_out)
 
     async def _settings(self, findings: Findings, _: str) -> None:
         settings = self._tools.settings
@@ -134,7 +134,7 @@ class DoctorActivities:
         name = usual_budget_name(found["metadata"]["name"], settings)
         budget = await cluster.get(PDB, name, user_cluster) or await find_budget(self._tools, found)
         if budget is None:
-            way_out = "a temporary one protects the survivors during a replacement; or set REPLACE_ETCD_PDB"
+            way_out = "a temporary PDB protects the survivors during a replacement; or set REPLACE_ETCD_PDB"
             findings.warn("PodDisruptionBudget", f"there is no {user_cluster}/{name}", way_out)
         else:
             findings.ok("PodDisruptionBudget", f"{user_cluster}/{budget['metadata']['name']}")

@@ -1,7 +1,7 @@
-"""Step 5 of the runbook, and what it omits: remove the member, add it back, wait until it is a healthy voter.
+"""Removes the failed member (step 5 of the runbook), adds the new member, and waits until it is a healthy voter.
 
-Everything is decided by member lists that all survivors confirm, before and after; never by an exit code or
-the text of an error. `remove_member` is the point of no return.
+Every decision rests on a member list that all survivors confirm, read before and after the change; never on an exit
+code or the text of an error. `remove_member` is the point of no return.
 """
 
 from functools import partial
@@ -62,7 +62,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 class EtcdMemberActivities:
-    """Steps that change the membership, and those that wait for it."""
+    """Activities that change the etcd membership, or wait for a change to take effect."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -71,20 +71,21 @@ class EtcdMemberActivities:
 
     @step(attempt=120, total=400)
     async def remove_member(self, input: StepInput) -> MemberRemoved:
-        """Remove the pinned id, a literal; done where no survivor lists it.
+        """Remove the member with the target's ID. Idempotent: done if no survivor lists that ID.
 
-        Until the command is sent, anything that is not as in the plan is `RemovalDidNotStart`: there is still a way
-        back. Before it is sent, the record says `removing`; from then on only a list that all survivors confirm
-        decides. Before it is sent again, everything is checked again; what has changed is `OutcomeUnknown` then.
+        Until the command is sent, any deviation from the plan raises `RemovalDidNotStart`, and a rollback is still
+        possible. The phase `removing` is written to the record before the command is sent; from then on only a member
+        list that all survivors confirm decides the outcome. All checks are repeated before the command is sent again,
+        and a deviation then raises `OutcomeUnknown`.
         """
         target, attempt = input.target, Attempt(self._tools, input)
         try:
-            record = await (attempt.begin_or_defer() if _is_the_first(input) else attempt.begin())
+            record = await (attempt.begin_or_defer() if _is_first_attempt(input) else attempt.begin())
         except PreconditionFailed as error:  # the record is gone, and with it any sign of an earlier attempt
-            raise _not_removed(error, may_be_sent=not _is_the_first(input)) from error
+            raise _not_removed(error, may_be_sent=not _is_first_attempt(input)) from error
         is_sent = record is not None and record.furthest is Phase.REMOVING
         checked = None
-        if _is_the_first(input) and not is_sent:  # the checks read the member lists, too
+        if _is_first_attempt(input) and not is_sent:  # the checks read the member lists, too
             checked = await answer_of(partial(self._must_be_safe, target, attempt))
         if checked is None or checked.error is not None:
             members = await self._survivors.members(target)
@@ -102,17 +103,20 @@ class EtcdMemberActivities:
     async def _accept_removal(
         self, members: list[Member], target: ReplacementTarget, attempt: Attempt
     ) -> MemberRemoved:
-        """The member is removed, whoever did it: from here on there is no way back."""
+        """Record that the member is removed, whoever removed it. No rollback is possible from here on."""
         await attempt.check_before_change(Phase.REMOVING)
         await attempt.end()
         removal.must_have_no_successor(members, target)
         alarms = await self._survivors.alarms(target)
-        return MemberRemoved(members=members, note="no survivor lists it", alarm_stands=bool(alarms))
+        return MemberRemoved(members=members, note="no survivor lists the member", alarm_stands=bool(alarms))
 
     async def _must_not_be_replaced(
         self, members: list[Member], target: ReplacementTarget, attempt: Attempt
     ) -> None:
-        """The image may have replaced its member right before the eviction: then the way back lets it go on."""
+        """Raise `RemovalDidNotStart` if the image replaced the member by itself just before the eviction.
+
+        The rollback then lets the image's new member start.
+        """
         try:
             removal.must_have_no_successor(members, target)
         except PreconditionFailed as error:
@@ -126,9 +130,9 @@ class EtcdMemberActivities:
         record: Record | None,
         checked: CommandOutcome[bool] | None,
     ) -> tuple[bool, bool]:
-        """Check everything, unless that was `checked` just now, and write `removing`.
+        """Run the safety checks, unless `checked` has their fresh result, and write `removing` to the record.
 
-        Returns whether an earlier removal may still be applied, and whether the member has raised an alarm.
+        Return whether an earlier removal may still be applied, and whether the member has raised an alarm.
         """
         may_be_sent = record is not None and record.furthest is Phase.REMOVING
         try:
@@ -138,7 +142,7 @@ class EtcdMemberActivities:
             checked = checked or await answer_of(partial(self._must_be_safe, target, attempt))
             if checked.error is not None:
                 raise checked.error
-        except ReplacementError as error:  # this attempt has sent nothing: the next one need not wait
+        except ReplacementError as error:  # this attempt sent nothing, so the next attempt need not wait
             await attempt.end()
             if isinstance(error, PreconditionFailed):
                 raise _not_removed(error, may_be_sent=may_be_sent) from error
@@ -150,21 +154,23 @@ class EtcdMemberActivities:
         return may_be_sent, bool(checked.value)
 
     async def _must_be_lost(self, target: ReplacementTarget, attempt: Attempt) -> None:
-        """A removal sent by an earlier run, or before a hold, will never be applied; `NotYet` while it may be.
+        """Raise `NotYet` while a removal that was sent by an earlier run, or before a hold, may still be applied.
 
-        That was hours ago, perhaps. Once it is certain, there is a way back again, and the record says so.
+        That removal may be hours old. Once it is certain never to be applied, a rollback is possible again, and the
+        record's phase is reset accordingly.
         """
         if not await removal.is_lost(self._survivors, target):
             raise NotYet(f"a removal of member {target.member_id} that was sent earlier may still be applied")
-        await attempt.check_before_change(_phase_before(target))
+        await attempt.check_before_change(_phase_before_removal(target))
 
     async def _must_be_safe(self, target: ReplacementTarget, attempt: Attempt) -> bool:
-        """Ask for every reason not to remove; returns whether the member has raised an alarm.
+        """Run every check that can forbid the removal, and return whether the member has raised an alarm.
 
-        The copy of a ConfigMap that the template names comes first: nothing may lie between the checks and the removal.
+        The ConfigMap copy that the template refers to is ensured first, so that nothing happens between the checks and
+        the removal.
         """
         await keep_copy(self._tools, attempt, target)
-        # Its pod has been evicted: a short probe is enough to find one that came back all the same.
+        # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
         alarms, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
             self._survivors.must_be_silent(target, seconds=GONE_PROBE_SECONDS),
@@ -172,13 +178,16 @@ class EtcdMemberActivities:
         return bool(alarms)
 
     async def _send_removal(self, target: ReplacementTarget, attempt: Attempt, *, sent_before: bool) -> None:
-        """Send the command; the member list decides, not its answer. One that never started leaves the way back."""
+        """Send `member remove`. The member list decides the outcome, not the command's answer.
+
+        If the command never started, and no earlier one was sent, the record's phase is reset to allow a rollback.
+        """
         try:
             await self._etcd.run_in_any(target, ["member", "remove", target.member_id])
         except NotStarted as error:
             if sent_before:
                 raise
-            await attempt.check_before_change(_phase_before(target))
+            await attempt.check_before_change(_phase_before_removal(target))
             await attempt.end()
             if isinstance(error, NotSent):
                 raise
@@ -188,10 +197,10 @@ class EtcdMemberActivities:
 
     @step(attempt=90, total=900)
     async def disarm_alarm_of_removed_member(self, input: StepInput) -> StepResult:
-        """Disarm what the removed member had raised, or writes stay refused; done where no alarm is active.
+        """Disarm the alarms of the removed member, which keep etcd from accepting writes. Done if no alarm is active.
 
-        `etcdctl alarm disarm` disarms every alarm: so only where all of them go with the removed member. CORRUPT is
-        disarmed only while the survivors have equal hashes.
+        `etcdctl alarm disarm` disarms every alarm, so it runs only if all alarms are due to the removed member. CORRUPT
+        is disarmed only if the survivors have equal hashes.
         """
         target = input.target
         async with fenced(self._tools, input) as attempt:
@@ -202,7 +211,7 @@ class EtcdMemberActivities:
             ):
                 raise PreconditionFailed(f"the alarm CORRUPT stays, because the survivors' {difference}")
             await attempt.check_before_change()
-            # Asked last: an alarm that comes now is not to go with the others.
+            # Read the alarms last, so that an alarm raised in the meantime is not disarmed unchecked.
             alarms = await self._survivors.alarms(target)
             if not alarms:
                 return StepResult(note="no alarm is active")
@@ -218,11 +227,11 @@ class EtcdMemberActivities:
 
     @step(attempt=120, priority=FIRST)
     async def settle_removal(self, input: StepInput) -> RemovalSettled:
-        """Whether a removal may still take effect, once no attempt of it can be alive any more.
+        """Find out whether a removal may have taken effect or still may, after all attempts to remove have ended.
 
-        The record tells, and its phase is kept: `removing` is written to it before the command is sent. Where the
-        record is gone nobody can tell, and the command may have been sent. A member that is removed in its turn leaves
-        no way back: an earlier removal was applied.
+        The record shows this, because `removing` is written to it before the command is sent; this activity keeps the
+        record's phase. If the record is gone, the command may have been sent. If the target `follows_earlier_removal`,
+        no rollback is possible in any case, because the earlier removal was applied.
         """
         attempt = Attempt(self._tools, input)
         record = await attempt.begin(keep_phase=True)
@@ -232,7 +241,7 @@ class EtcdMemberActivities:
             if record is not None and (record.furthest is Phase.REMOVING or follows_earlier_removal):
                 may_be_sent = not await removal.is_lost(self._survivors, input.target)
                 if not may_be_sent:
-                    await attempt.check_before_change(_phase_before(input.target))
+                    await attempt.check_before_change(_phase_before_removal(input.target))
         except NotSent:
             await attempt.end()
             raise
@@ -244,10 +253,10 @@ class EtcdMemberActivities:
 
     @step(attempt=120, priority=FIRST)
     async def recall_what_was_begun(self, input: StepInput) -> EarlierChanges:
-        """Ask what the run has begun of which this one is a reset, and whether that has a way back; changes nothing.
+        """After a workflow reset, find what the earlier run changed and whether it can be rolled back. Read-only.
 
-        The record tells; where it is gone, or was written anew by the reset, the survivors do. `LockLost` where it is
-        another replacement's.
+        The record shows this. If the record is gone, or was rewritten after the reset, the survivors' member lists
+        decide. Raises `LockLost` if the record belongs to another replacement.
         """
         record = await Attempt(self._tools, input).look()
         target = (record.target if record else None) or input.target
@@ -257,20 +266,24 @@ class EtcdMemberActivities:
             return EarlierChanges(
                 target=target, can_roll_back=False, furthest=record.furthest, is_removed=removed
             )
-        # A record that the reset has written anew does not tell: the survivors do.
+        # A record that was rewritten after the reset does not show the removal, so ask the survivors.
         listed = await removal.is_still_listed(self._survivors, target) if record is not None else None
         if listed is None:
-            became = await self._what_became_of_removal(target)
+            outcome = await self._removal_outcome(target)
         else:
-            became = SentRemoval.LOST if listed else SentRemoval.APPLIED
-        can_roll_back, removed = became is SentRemoval.LOST, became is SentRemoval.APPLIED
+            outcome = SentRemoval.LOST if listed else SentRemoval.APPLIED
+        can_roll_back, removed = outcome is SentRemoval.LOST, outcome is SentRemoval.APPLIED
         note = f"{'a' if can_roll_back else 'no'} rollback is possible; there is {'a' if record else 'no'} record"
         return EarlierChanges(
             target=target, can_roll_back=can_roll_back, furthest=Phase.REMOVING, is_removed=removed, note=note
         )
 
-    async def _what_became_of_removal(self, target: ReplacementTarget) -> SentRemoval:
-        """Without a record; the edit of the template stands from before the removal until the new member is a voter."""
+    async def _removal_outcome(self, target: ReplacementTarget) -> SentRemoval:
+        """Find out whether the member was removed, when the record cannot show it.
+
+        The template is edited from before the removal until the new member is a voter, so an unedited template means
+        that no removal is pending.
+        """
         name = stateful_set_name(target)
         if edit_is_undone(await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target):
             return SentRemoval.LOST
@@ -278,7 +291,10 @@ class EtcdMemberActivities:
 
     @step(attempt=120, total=900)
     async def add_member(self, input: StepInput) -> MemberAdded:
-        """Add the member under its name's peer URLs; one that is listed and not started is ours, from a retry."""
+        """Add the new member with the old member's peer URLs, or wait until the etcd image has added it.
+
+        Idempotent: a listed member with these URLs that has not started was added by an earlier attempt.
+        """
         if not input.target.joining.workflow_adds_member:
             return await self._wait_for_image(input)
         target = input.target
@@ -291,7 +307,7 @@ class EtcdMemberActivities:
         return added
 
     async def _wait_for_image(self, input: StepInput) -> MemberAdded:
-        """Let the pod start on its empty directory, and wait until its image has added it; never add it ourselves."""
+        """Uncordon the node so that the pod starts on its empty directory, and wait until its image adds the member."""
         target = input.target
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             await release_node(self._tools, attempt, target, keep_exclusive=True)
@@ -302,10 +318,10 @@ class EtcdMemberActivities:
 
     @step(attempt=MONTH, total=MONTH, waits=True)
     async def promote_member(self, input: NewMemberInput) -> StepResult:
-        """Wait until the learner is in sync and promote it; done where it is a voter.
+        """Wait until the learner is in sync, and promote it. Done if the new member is a voter.
 
-        Only etcd knows when a learner is in sync: it refuses a promotion that comes too early. `NoProgress` where the
-        learner has not come any closer for too long.
+        Only etcd knows when a learner is in sync, and it refuses an earlier promotion. Raises `NoProgress` if the
+        learner makes no progress for too long.
         """
         target, new_id = input.target, input.new_member_id
         done = StepResult(note=f"{new_id} is a voter")
@@ -328,9 +344,10 @@ class EtcdMemberActivities:
 
     @step(attempt=MONTH, total=MONTH, waits=True)
     async def wait_for_voter(self, input: NewMemberInput) -> MembersSeen:
-        """Wait until the new member is a started voter that answers by itself, in a Ready pod with `existing`.
+        """Wait until the new member is a started voter that answers requests, in a Ready pod with `existing`.
 
-        It changes nothing, unless somebody reverts the edit of the template. `NoProgress` as for the promotion.
+        Changes nothing, except to repeat the edit of the template if somebody reverts it. Raises `NoProgress` if the
+        member makes no progress for too long.
         """
         target, new_id = input.target, input.new_member_id
         members: list[Member] = []
@@ -342,7 +359,7 @@ class EtcdMemberActivities:
 
             async def is_healthy(progress: Progress) -> bool:
                 nonlocal members, ready
-                pod, ready = ready, None  # only the first poll need not read it
+                pod, ready = ready, None  # only the first poll can reuse the pod that was watched
                 members = await serving_members(self._survivors, target, new_id, progress)
                 if not members:
                     return False
@@ -359,17 +376,17 @@ class EtcdMemberActivities:
         return MembersSeen(members=members, note=f"{target.member_name} is {new_id}, {len(members)} voters")
 
 
-def _is_the_first(input: StepInput) -> bool:
-    """Whether no attempt to remove the member can have come before this one, of this run or of one before it."""
+def _is_first_attempt(input: StepInput) -> bool:
+    """Whether this is the first attempt to remove the member, in this run and in all earlier runs."""
     fence = input.fence
     return not fence.goes_on and fence.phase in BEFORE_THE_REMOVAL and activity.info().attempt == 1
 
 
-def _phase_before(target: ReplacementTarget) -> Phase:
-    """How far the replacement is while this member is listed: another one may have been removed before."""
+def _phase_before_removal(target: ReplacementTarget) -> Phase:
+    """Return the record's phase while this member is still listed, which is later if another member was removed."""
     return Phase.REJOINING if target.follows_earlier_removal else Phase.DRAINING
 
 
 def _not_removed(error: PreconditionFailed, *, may_be_sent: bool) -> ReplacementError:
-    """What keeps this attempt from removing the member: final only where no earlier one can have sent a removal."""
+    """Return the error for a failed precondition: definite only if no earlier attempt can have sent the removal."""
     return (OutcomeUnknown if may_be_sent else RemovalDidNotStart)(str(error))

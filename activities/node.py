@@ -1,7 +1,8 @@
-"""Steps 4 and 9 of the runbook: cordon, evict the failed pod, drain the rest of the node, uncordon.
+"""Steps 4 and 9 of the runbook: cordon the node, evict the failed pod, drain the rest of the node, uncordon.
 
-A cordon has an annotation for each holder, so that two replacements on one node do not undo each other's. A node that
-somebody else cordoned is refused: the new member could not start on it (docs/contract.md, Fencing, 5).
+Each replacement that holds a cordon has its own annotation on the node, so that two replacements do not undo each
+other's cordon. A node that somebody else cordoned is refused, because the new member could not start on it
+(docs/contract.md, Fencing, 5).
 """
 
 import time
@@ -69,7 +70,7 @@ TURN_SECONDS = 600.0
 
 
 class NodeActivities:
-    """Steps that act on the node of the failed replica."""
+    """Activities that act on the node of the failed replica."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -77,11 +78,12 @@ class NodeActivities:
 
     @step(attempt=0, total=0, limit="hold", waits=True, interruptible=True, undo=("uncordon_node",))
     async def take_node(self, input: StepInput) -> NodeTaken:
-        """Reserve the node for this replacement by compare-and-swap; waits while another one has it.
+        """Reserve the node for this replacement by compare-and-swap, waiting while another replacement holds it.
 
-        It is released with the cordon. `NotYet` after a while, so that others get the worker's slot: more replacements
-        may wait for one node than the worker has slots, and the one that has the node waits as well. After a removal,
-        the edit of the StatefulSet is guarded during the wait. If the node is deleted, the next plan says what to do.
+        The reservation is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet` to
+        free its activity slot: more replacements may wait for one node than the worker has slots, and the holder needs
+        a slot too. If the member is already removed, the edit of the StatefulSet is guarded during the wait. If the
+        node is deleted, the next plan decides how to continue.
         """
         try:
             return await self._wait_for_turn(input.target, input)
@@ -95,10 +97,10 @@ class NodeActivities:
             fenced(self._tools, input, defer=True) as attempt,
             guarded_while_waiting(self._tools, attempt, target),
         ):
-            while (other := await self._take(attempt, target)) != target.user_cluster:
+            while (other := await self._reserve(attempt, target)) != target.user_cluster:
                 await attempt.take_if_deferred()
                 if time.monotonic() > turn_ends:
-                    still = f"the replacement of {other} still has {target.node}"
+                    still = f"the replacement of {other} still holds node {target.node}"
                     raise ApplicationError(
                         still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
                     )
@@ -118,18 +120,18 @@ class NodeActivities:
 
     @step(attempt=60, total=400, undo=("uncordon_node",))
     async def cordon_node(self, input: StepInput) -> StepResult:
-        """Cordon the node, with this user cluster as a holder; done if it is one."""
+        """Cordon the node, and annotate this user cluster as a holder of the cordon. Done if it is a holder."""
         change = partial(cordon, adopt=input.target.cordon_is_ours)
         async with fenced(self._tools, input, defer=True) as attempt:
             return StepResult(note=await self._patch(attempt, input.target, change))
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
-        """Remove this holder of the cordon; the last holder makes the node schedulable, if it was so before.
+        """Remove this user cluster as a holder of the cordon. The last holder restores the node's schedulability.
 
-        Until the new member's pod was restarted, the node stays reserved: under the next replacement's cordon the pod
-        could not start again, and its voter would be missing. A run that continues an earlier one releases every node
-        that the user cluster has, because the pod may have moved since.
+        The node stays reserved until the new member's pod has been restarted: under the next replacement's cordon the
+        pod could not start again, and a voter would be missing. A resumed run releases every node that the user cluster
+        holds, because the pod may have moved since the earlier run.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             change = partial(uncordon, keep_exclusive=input.keeps_it)
@@ -140,10 +142,10 @@ class NodeActivities:
 
     @step(attempt=120, total=400, interruptible=True)
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
-        """Probe the failed member several times, while the budget still exists; read-only.
+        """Probe the failed member several times, while the PodDisruptionBudget still exists. Read-only.
 
-        The last probe is left to the eviction, and is the only one where Kubernetes has recorded the failure for long
-        enough. `Recovered` if the member answers, `PreconditionFailed` if a survivor fails.
+        `evict_failed_pod` makes the last probe, which is the only probe if Kubernetes has recorded the failure for long
+        enough. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
         left = await self._still_to_watch(input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
@@ -162,11 +164,12 @@ class NodeActivities:
 
     @step(attempt=120, total=400, interruptible=True, priority=FIRST)
     async def evict_failed_pod(self, input: EvictionInput) -> StepResult:
-        """Probe the failed member once more, then evict its pod by uid; done when the eviction is accepted.
+        """Probe the failed member once more, then evict its pod by UID. Done when the eviction is accepted.
 
-        It is deleted instead if nobody may change the budget, which refuses every eviction while a member is down.
+        If the PodDisruptionBudget may not be changed, the pod is deleted instead, because that PDB refuses every
+        eviction while a member is down.
 
-        `Recovered` if the member answers, `PreconditionFailed` if anything else is not as in the plan.
+        Raises `Recovered` if the member answers, and `PreconditionFailed` if anything else deviates from the plan.
         """
         target, began = input.target, time.monotonic()
         async with fenced(self._tools, input, defer=True) as attempt:
@@ -176,7 +179,7 @@ class NodeActivities:
                 partial(self._survivors.must_not_have_recovered, target, seconds=LAST_PROBE_SECONDS),
             )
             if not eviction.admitted and (target.is_removed or target.follows_earlier_removal):
-                # The strict budget, which protects the survivors now, would also block this eviction for ever.
+                # The strict PDB, which now protects the survivors, would block this eviction forever.
                 await self._delete(target)
             elif not eviction.admitted:
                 raise ClusterError(eviction.status, "TooManyRequests", eviction.reason)
@@ -189,7 +192,7 @@ class NodeActivities:
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
         target, seen, now = input.target, input.seen_to_fail_at, datetime.now(UTC)
         if seen_just_now(seen, now, activity.info().attempt):
-            await gather(  # at the same time, because there is no budget now
+            await gather(  # concurrently, to shorten the time without a PodDisruptionBudget
                 self._survivors.must_not_have_recovered(target, seconds=last_probe(seen, now)),
                 recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
             )
@@ -199,7 +202,7 @@ class NodeActivities:
             await recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION)
 
     async def _delete(self, target: ReplacementTarget) -> None:
-        """Delete the failed pod, and no other that has its name."""
+        """Delete the failed pod by UID, so that a new pod with the same name is never deleted."""
         grace = self._tools.settings.eviction_grace_seconds
         await self._tools.cluster.delete(
             POD, target.replica, target.user_cluster, uid=target.pod_uid, grace=grace
@@ -218,7 +221,7 @@ class NodeActivities:
             await self._delete(target)
             return Eviction(admitted=True)
         except Conflict:
-            # Another pod has the name: a successor with `existing`, or one that somebody else caused.
+            # A new pod has the same name: it was re-created after our eviction, or after somebody else's.
             pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
             if pod is not None and pod["metadata"]["uid"] == target.pod_uid:
                 raise PreconditionFailed(
@@ -228,10 +231,10 @@ class NodeActivities:
 
     @step(attempt=0, total=0, limit="drain", waits=True, interruptible=True)
     async def drain_node(self, input: DrainInput) -> StepResult:
-        """Evict the other pods on the node by kubectl's rules; pods that are gone are done.
+        """Evict the other pods on the node by the rules of `kubectl drain`. Idempotent: pods that are gone are skipped.
 
-        No other etcd pod is ever evicted. `DrainBlocked` if a pod may not be evicted at all; if a budget blocks one,
-        the drain waits, as kubectl does.
+        No other etcd pod is ever evicted. Raises `DrainBlocked` if a pod may not be evicted at all. If a
+        PodDisruptionBudget blocks an eviction, the drain waits, as kubectl does.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             drain = Drain(self._tools, input, attempt)
@@ -240,10 +243,10 @@ class NodeActivities:
 
     @step(attempt=90, total=400, waits=True, interruptible=True)
     async def wait_until_failed_pod_is_gone(self, input: StepInput) -> StepResult:
-        """Wait until the evicted pod has ended; read-only.
+        """Wait until the evicted pod has terminated, because its volume must be unused before the wipe. Read-only.
 
-        The volume must be free before it is wiped. There need not be a successor: none is created while the claim is
-        being deleted, which is noticed before the removal. `PreconditionFailed` if there is one that has a node.
+        A new pod need not exist: none is created while the claim is being deleted, which the checks before the removal
+        detect. Raises `PreconditionFailed` if a new pod exists and is scheduled on a node.
         """
         target = input.target
         report_progress(f"waiting until pod {target.replica} ({target.pod_uid}) has ended")
@@ -259,7 +262,7 @@ class NodeActivities:
         return StepResult()
 
     async def _still_to_watch(self, input: WatchInput, *, began: float) -> float:
-        """How many seconds the member is still to be seen to fail: less what the preflight or Kubernetes has seen."""
+        """Return for how many more seconds the member must be seen to fail, after what preflight or Kubernetes saw."""
         target, whole = input.target, self._tools.settings.failure_probe_seconds
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         recorded = recorded_seconds(pod, target, self._tools.cluster.now())
@@ -267,8 +270,8 @@ class NodeActivities:
         now = info.started_time + timedelta(seconds=time.monotonic() - began)
         return min(still_to_watch(whole, input.silent_since, now, info.attempt), max(0.0, whole - recorded))
 
-    async def _take(self, attempt: Attempt, target: ReplacementTarget) -> str:
-        """Reserve the node if nobody has; return the user cluster that has it then."""
+    async def _reserve(self, attempt: Attempt, target: ReplacementTarget) -> str:
+        """Reserve the node if it is free, and return the user cluster that then holds the reservation."""
 
         def decide(node: Object | None) -> Patch:
             if node is None or node["metadata"]["uid"] != target.node_uid:
@@ -278,13 +281,13 @@ class NodeActivities:
             annotations = {**(node["metadata"].get("annotations") or {}), EXCLUSIVE: target.user_cluster}
             return [{"op": "add", "path": "/metadata/annotations", "value": annotations}]
 
-        async with self._tools.questions:  # all that wait for the node learn at once that it is free
+        async with self._tools.questions:  # all waiting replacements see the free node at the same time
             return exclusive_holder(
                 await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
             )
 
     async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> str:
-        """Release the other nodes that this user cluster has; they are this run's, since there is one run at a time."""
+        """Release all other nodes that this user cluster holds. That is safe: it has only one run at a time."""
         notes = ""
         for node in await self._tools.cluster.find(NODE):
             name, uid = node["metadata"]["name"], node["metadata"]["uid"]
@@ -309,7 +312,7 @@ class NodeActivities:
         *,
         may_be_gone: bool = False,
     ) -> str:
-        """Patch the node of the plan; return a note. `PreconditionFailed` if it is gone, unless that is allowed."""
+        """Patch the target's node and return a note. Raise `PreconditionFailed` if it is gone, unless `may_be_gone`."""
         note = ""
 
         def decide(node: Object | None) -> Patch:

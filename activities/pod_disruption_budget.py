@@ -1,8 +1,8 @@
-"""Steps 1, 2 and 11 of the runbook: back up the PodDisruptionBudget, delete it, restore it.
+"""Steps 1, 2 and 11 of the runbook: back up the PodDisruptionBudget (PDB), delete it, and restore it.
 
-The runbook leaves the survivors without a budget from step 2 to the end. Here a strict one (`maxUnavailable: 0`) exists
-from the eviction until everything is verified: a learner that is Ready counts as healthy, so the original budget would
-admit the eviction of a survivor.
+The runbook leaves the survivors without a PDB from step 2 to the end. Here a strict PDB (`maxUnavailable: 0`) exists
+from the eviction until everything is verified. The original PDB is not enough: it counts a Ready learner as healthy,
+and so would allow the eviction of a survivor.
 """
 
 from collections.abc import Callable
@@ -49,7 +49,7 @@ FRESH_SECONDS = 10.0
 
 
 class PodDisruptionBudgetActivities:
-    """Steps that act on the budget of the etcd pods."""
+    """Activities that act on the PodDisruptionBudget of the etcd pods."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -57,9 +57,9 @@ class PodDisruptionBudgetActivities:
 
     @step(attempt=30, total=400)
     async def back_up_pod_disruption_budget(self, input: StepInput) -> BackedUp:
-        """Read the budget, without the fields that a server sets, and keep it in the record too.
+        """Return a backup of the PodDisruptionBudget without its server-set fields, and store it in the record.
 
-        If an earlier run, which this one continues, has deleted or changed the budget, that run's backup is kept.
+        If this run resumes an earlier run that deleted or changed the PDB, the earlier run's backup is kept.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             budget, recorded = await self._read(input), None
@@ -69,34 +69,36 @@ class PodDisruptionBudgetActivities:
             uid = budget["metadata"]["uid"] if budget else None
             if uid != input.target.pdb_uid and not is_ours_to_restore(budget, recorded):
                 raise PreconditionFailed(
-                    f"PodDisruptionBudget {input.target.pdb} was deleted or re-created since the plan was made: uid {uid}"
+                    f"PodDisruptionBudget {input.target.pdb} was deleted or re-created since the plan was made:"
+                    f" uid {uid}"
                 )
             backup = backup_of(budget, recorded)
             await attempt.write_down(backup=backup)
         return BackedUp(
-            backup=backup, note=f"{backup.manifest['spec']}" if backup.manifest else "there is no budget"
+            backup=backup,
+            note=f"{backup.manifest['spec']}" if backup.manifest else "there is no PodDisruptionBudget",
         )
 
     @step(attempt=60, total=180, priority=BEFORE_OTHERS)
     async def delete_pod_disruption_budget(self, input: BudgetDeletionInput) -> BudgetDeleted:
-        """Delete the budget that was backed up, by uid and version; done if it is gone.
+        """Delete the backed-up PodDisruptionBudget, by UID and resourceVersion. Done if it is gone.
 
-        If this step had to wait for its turn, the member is watched once more here, while the budget still exists, and
-        not during the eviction.
+        If this step was delayed, the failed member is probed again here, while the PDB still exists, instead of during
+        the eviction.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             seen = await self._watch_again(input)
             deleted = await self._delete(attempt, input, lambda budget: may_be_deleted(budget, input))
-            # Without a budget nobody is to wait for a lease: not even another run, or an older worker.
+            # End the lease now: while no PDB exists, neither another run nor an older worker may wait for it.
             await attempt.take_if_deferred()
             await attempt.end()
-        return BudgetDeleted(note="" if deleted else "there is no budget", seen_to_fail_at=seen)
+        return BudgetDeleted(note="" if deleted else "there is no PodDisruptionBudget", seen_to_fail_at=seen)
 
     @step(attempt=60, total=180, priority=FIRST)
     async def protect_survivors(self, input: BudgetInput) -> StepResult:
-        """Make a budget exist that admits no eviction; done if a temporary one exists.
+        """Ensure a PodDisruptionBudget that allows no eviction. Done if this temporary PDB exists.
 
-        One that a controller writes again stays as it is, and has to keep a quorum of the pods.
+        A PDB that a controller reconciles is not changed; it must already keep a quorum of the pods Ready.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             if not input.target.edit_policy.allows_edits:
@@ -108,7 +110,7 @@ class PodDisruptionBudgetActivities:
         return StepResult(note="maxUnavailable: 0 until the new member is verified")
 
     async def _make_strict(self, attempt: Attempt, input: BudgetInput) -> Object:
-        """Create or patch the budget; return the one that exists then, which may be somebody else's."""
+        """Create or patch the strict PDB, and return the PDB that then exists, which may be somebody else's."""
         budget = await self._read(input)
         if budget is None:
             manifest = await self._strict_budget(input)
@@ -118,12 +120,11 @@ class PodDisruptionBudgetActivities:
 
     @step(attempt=90, total=900, gives_back=True, priority=FIRST)
     async def restore_pod_disruption_budget(self, input: BudgetInput) -> LeftInPlace:
-        """Restore the budget with the spec of the backup; one that somebody else has changed is left as it is.
+        """Restore the PodDisruptionBudget from its backup. A PDB that somebody else has changed is left as it is.
 
-        The backup is the order's, or else the record's. If there was no budget, the result says so: a person may have
-        deleted it by step 2 of the runbook. If the replacement stops while the new member is no voter yet, the budget
-        stays strict: a learner that is Ready counts as healthy, and the original would admit the eviction of one of the
-        two voters.
+        The backup comes from the step input, or else from the record. If no PDB existed, the result says so, because a
+        person may have deleted it in step 2 of the runbook. If the replacement stops before the new member is a voter,
+        the PDB stays strict: the original would count a Ready learner as healthy, and allow the eviction of a survivor.
         """
         async with fenced(self._tools, input, defer=input.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
@@ -134,12 +135,11 @@ class PodDisruptionBudgetActivities:
                 return await self._stay_strict(attempt, input.model_copy(update={"backup": backup}))
             if wanted is None:
                 deleted = await self._delete(attempt, input, is_temporary)
-                note = "there was none before; the temporary one was deleted" if deleted else "there was none"
+                note = "there was no PDB before" + ("; the temporary PDB was deleted" if deleted else "")
                 usual = self._tools.settings.stateful_set
-                had_one = (
-                    stateful_set_name(input.target) == usual
-                )  # other products than the runbook's may have none
-                is_missing = had_one and await self._read(input) is None
+                # The runbook's etcd always has a PDB; other products may have none.
+                expects_pdb = stateful_set_name(input.target) == usual
+                is_missing = expects_pdb and await self._read(input) is None
                 return LeftInPlace(note=note, left=[missing_budget(input.target.pdb)] if is_missing else [])
             wanted = await with_existing_owners(self._tools.cluster, wanted)
             budget = await self._read(input)
@@ -154,13 +154,13 @@ class PodDisruptionBudgetActivities:
 
     async def _stay_strict(self, attempt: Attempt, input: BudgetInput) -> LeftInPlace:
         if not is_temporary(await self._make_strict(attempt, input)):
-            return LeftInPlace(note="somebody else has created or changed the budget")
+            return LeftInPlace(note="somebody else has created or changed the PodDisruptionBudget")
         return LeftInPlace(note="maxUnavailable: 0", left=[STAYS_STRICT.format(input.target.pdb)])
 
     async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
-        """Whether the new member was added and is no voter yet, or the survivors do not answer.
+        """Whether the new member was added and is not yet a voter, or the survivors do not answer.
 
-        It does not matter where nobody may change the budget.
+        Always false if the PDB may not be edited, because it cannot be made strict then.
         """
         if attempt.furthest not in JOINING or not target.edit_policy.allows_edits:
             return False
@@ -174,7 +174,7 @@ class PodDisruptionBudgetActivities:
         return len(voters) != target.voters
 
     async def _watch_again(self, input: BudgetDeletionInput) -> datetime | None:
-        """Watch the member again if the last watch ended too long ago, unless the budget is gone; return the end."""
+        """Probe the member again if the last probe is too old and the PDB still exists; return when probing ended."""
         seen = input.seen_to_fail_at
         if seen is None or seen_just_now(seen, datetime.now(UTC), attempt=1, within=FRESH_SECONDS):
             return None
@@ -185,7 +185,7 @@ class PodDisruptionBudgetActivities:
         return datetime.now(UTC)
 
     async def _delete(self, attempt: Attempt, input: StepInput, may: Callable[[Object], bool]) -> bool:
-        """Delete the budget in the version that was read, if `may` allows it; its controller often changes it."""
+        """Delete the PDB if `may` allows it. Retry on a conflict, since its controller often updates the status."""
         for _ in range(TRIES):
             budget = await self._read(input)
             if budget is None or not may(budget):
@@ -206,7 +206,7 @@ class PodDisruptionBudgetActivities:
     async def _patch(
         self, attempt: Attempt, input: StepInput, change: Callable[[Object], Patch], budget: Object
     ) -> Object:
-        """Patch the budget that was just read; if somebody has just deleted it, the next attempt creates it again."""
+        """Patch the PDB that was just read. If somebody has deleted it since, the next attempt re-creates it."""
 
         def decide(found: Object | None) -> Patch:
             return [] if found is None else change(found)
@@ -218,7 +218,7 @@ class PodDisruptionBudgetActivities:
         return patched
 
     async def _strict_budget(self, input: BudgetInput) -> Object:
-        """Return the budget of the backup, or a new one for the StatefulSet's pods, that admits no eviction."""
+        """Return a PDB that allows no eviction, based on the backup or else on the StatefulSet's selector."""
         if input.backup.manifest is not None:
             base = await with_existing_owners(self._tools.cluster, input.backup.manifest)
             selector = base["spec"]["selector"]
@@ -231,7 +231,7 @@ class PodDisruptionBudgetActivities:
         return base | {"metadata": metadata, "spec": strict_spec(selector)}
 
     async def _recorded(self, input: StepInput, attempt: Attempt) -> Object | None:
-        """Return the backup of an earlier run, from the record or from its temporary budget."""
+        """Return an earlier run's backup of the PDB, from the record or from that run's temporary PDB."""
         return backup_of(await self._read(input), attempt.record.backup).manifest
 
     async def _read(self, input: StepInput) -> Object | None:

@@ -1,8 +1,8 @@
-"""Restarts the pods that still carry `existing`, one at a time, so that they get the template's own flag.
+"""Restarts the pods that still have `--initial-cluster-state=existing`, so that they get the original flag.
 
-The StatefulSet stays `OnDelete` meanwhile, so that its controller restarts nothing. Normally only the replaced pod
-carries it; a survivor does if its node rebooted during the replacement (docs/contract.md, Order, 8). After a roll-back
-it is the evicted pod's successor, which normally has no node yet.
+The update strategy stays `OnDelete` meanwhile, so the StatefulSet controller restarts nothing. Normally only the
+replaced pod has `existing`; a survivor has it if its node rebooted during the replacement (docs/contract.md, Order, 8).
+In a rollback, the pod to restart is the one that was re-created after the eviction, and is normally not scheduled yet.
 """
 
 import asyncio
@@ -37,11 +37,11 @@ from replace_etcd.toolbox import Toolbox
 RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0
 SCHEDULABLE_SECONDS = 120.0
-COSTS_NOTHING_SECONDS = 45.0
+SAFE_TO_RESTART_SECONDS = 45.0
 
 
 class RestartActivities:
-    """Steps that restart pods."""
+    """Activities that restart etcd pods, one at a time."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -50,9 +50,9 @@ class RestartActivities:
 
     @step(attempt=300, total=1800, waits=True)
     async def restart_replaced_pod(self, input: NewMemberInput) -> StepResult:
-        """Delete each pod that carries `existing`, by uid, and wait for its voter; done where none carries it.
+        """Delete each pod that has the flag `existing`, by UID, and wait until its member is a healthy voter again.
 
-        After it nothing needs the node any more: it is given up.
+        Done if no pod has that flag. The node's reservation is then released, because no later step needs the node.
         """
         target = input.target
         restarted = []
@@ -64,26 +64,26 @@ class RestartActivities:
             if flag_of(stateful_set, target) == target.flag.existing:
                 await release_node(self._tools, attempt, target)
                 return StepResult(note=f"{target.joining.why_no_restart}: nothing to restart")
-            # Or the pod would get `existing` again.
+            # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
             nodes: dict[str, Object | None] = {}
             for pod in pods:
                 if flag_in_pod(pod, target) == target.flag.existing:
                     nodes[pod["spec"].get("nodeName")] = await self._wait_for_node(pod)
-                    voters = await self._wait_for_all(target, stateful_set, pods)
+                    voters = await self._wait_for_all_voters(target, stateful_set, pods)
                     await self._restart(attempt, target, pod, voters)
                     restarted.append(pod["metadata"]["name"])
-            await self._wait_for_all(target, stateful_set, pods)
+            await self._wait_for_all_voters(target, stateful_set, pods)
             await release_node(self._tools, attempt, target, found=nodes.get(target.node))
         return StepResult(note=f"restarted: {', '.join(restarted) or 'none'}")
 
     @step(attempt=180, waits=True, gives_back=True, priority=FIRST)
     async def replace_pod_with_wrong_flag(self, input: StepInput) -> LeftInPlace:
-        """Compensation: a pod that was re-created with `existing` is deleted, so that its successor is as before.
+        """Compensation: delete the failed pod if it was re-created with `existing`, so that it gets the original flag.
 
-        One that serves again is restarted as on the way forward, and left where that would cost a voter that is needed.
-        Done where the pod carries the old flag: idempotent by what the pod says.
+        If the pod's member serves again, the pod is restarted with the same precautions as after a replacement, or left
+        running if the cluster cannot spare that voter. Idempotent: done if the pod has the original flag.
         """
         target = input.target
         if target.flag.existing == target.flag.original:
@@ -92,7 +92,7 @@ class RestartActivities:
             try:
                 stateful_set = await read_stateful_set(self._tools, target)
             except PreconditionFailed:
-                return LeftInPlace(note="nothing to do: the StatefulSet is not there any more")
+                return LeftInPlace(note="nothing to do: the StatefulSet was deleted")
             done = await self._replace(attempt, target, stateful_set)
             serving = await self._template.restore_strategy(attempt, target)
         left = [*done.left, *([on_delete_stays(serving)] if serving else [])]
@@ -101,16 +101,16 @@ class RestartActivities:
     async def _replace(
         self, attempt: Attempt, target: ReplacementTarget, stateful_set: Object
     ) -> LeftInPlace:
-        if not _makes_pod(stateful_set, target):
+        if not _would_recreate_pod(stateful_set, target):
             return LeftInPlace(note="nothing to do: the StatefulSet would not re-create the pod")
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is not None and flag_in_pod(pod, target) != target.flag.existing:
             return LeftInPlace(note="the pod has the original flag")
         if (flag := flag_of(stateful_set, target)) != target.flag.original:
-            why = f"{target.replica} is not replaced: its successor would carry {flag}, which somebody else has set"
+            why = f"{target.replica} is not replaced: the new pod would have {flag}, which somebody else has set"
             return LeftInPlace(note=why, left=[why])
         if pod is not None and await self._survivors.may_serve(target, pod):
-            return await self._restart_if_it_costs_nothing(attempt, target, pod, stateful_set)
+            return await self._restart_if_safe(attempt, target, pod, stateful_set)
         if pod is not None:
             await attempt.check_before_change()
             await self._tools.cluster.delete(
@@ -120,14 +120,17 @@ class RestartActivities:
                 uid=pod["metadata"]["uid"],
                 grace=self._tools.settings.eviction_grace_seconds,
             )
-        if await self._claim_is_going(target):
+        if await self._claim_is_being_deleted(target):
             return LeftInPlace(
-                note=f"no pod is made while {target.claim} is being deleted; the next one has the original flag"
+                note=f"no pod is created while {target.claim} is being deleted; the next pod has the original flag"
             )
         return await self._until_replaced(target)
 
     async def _until_replaced(self, target: ReplacementTarget) -> LeftInPlace:
-        """Not without end: none is made while a lower ordinal is not Ready, nor before a dead node lets the pod go."""
+        """Wait a limited time for the new pod with the original flag.
+
+        No pod is created while a lower ordinal is not Ready, or while the old pod is terminating on a dead node.
+        """
         try:
             await self._tools.cluster.wait_for(
                 POD,
@@ -143,27 +146,27 @@ class RestartActivities:
             return LeftInPlace(note="the pod is not re-created yet; it will have the original flag")
         return LeftInPlace(note="re-created with the original flag")
 
-    async def _restart_if_it_costs_nothing(
+    async def _restart_if_safe(
         self, attempt: Attempt, target: ReplacementTarget, pod: Object, stateful_set: Object
     ) -> LeftInPlace:
-        """With every voter healthy, itself among them, and a node that takes it back: ours is needed no more."""
+        """Release our cordon, then restart the pod if all voters are healthy and the pod can be rescheduled."""
         await release_node(self._tools, attempt, target)
         try:
-            async with asyncio.timeout(COSTS_NOTHING_SECONDS):
+            async with asyncio.timeout(SAFE_TO_RESTART_SECONDS):
                 await self._wait_for_node(pod)
-                voters = await self._wait_for_all(target, stateful_set)
+                voters = await self._wait_for_all_voters(target, stateful_set)
         except (TimeoutError, NotYet):
             why = (
                 f"{target.replica} runs with {target.flag.existing} and is not restarted: not every voter is healthy, "
-                "or its node is cordoned; delete the pod once all are, and see that updateStrategy is "
+                "or its node is cordoned; delete the pod once all voters are healthy, and check that updateStrategy is "
                 f"{target.update_strategy}"
             )
             return LeftInPlace(note=why, left=[why])
         await self._restart(attempt, target, pod, voters)
         return LeftInPlace(note=f"{target.replica} served again: restarted with the original flag")
 
-    async def _claim_is_going(self, target: ReplacementTarget) -> bool:
-        """Its volume is held by the utility Pod, which is to go after this: to wait for a pod would be for ever."""
+    async def _claim_is_being_deleted(self, target: ReplacementTarget) -> bool:
+        """Whether the claim is being deleted. No pod can then be created until the utility Pod is deleted, later."""
         claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
         return claim is not None and "deletionTimestamp" in claim["metadata"]
 
@@ -186,20 +189,20 @@ class RestartActivities:
             )
 
     async def _wait_for_node(self, pod: Object) -> Object | None:
-        """A pod that is deleted while its node is cordoned or tainted does not come back, and its voter is missing."""
+        """Wait until the pod could be rescheduled: on a cordoned or tainted node, a re-created pod stays Pending."""
         name, own = pod["spec"].get("nodeName"), pod["metadata"]["name"]
         if name is None:
             raise NotYet(f"pod {own} has no node yet")
         report_progress(f"waiting until {name} is schedulable: pod {own} is restarted there")
         found: list[str] = []
 
-        def takes_pod(node: Object | None) -> bool:
+        def accepts_pod(node: Object | None) -> bool:
             found[:] = obstacles(pod, node, None, set()) if node else []
             return not found
 
         try:
             return await self._tools.cluster.wait_for(
-                NODE, name, None, takes_pod, seconds=SCHEDULABLE_SECONDS
+                NODE, name, None, accepts_pod, seconds=SCHEDULABLE_SECONDS
             )
         except NotYet as error:
             raise NotYet(
@@ -209,7 +212,7 @@ class RestartActivities:
     async def _move_leadership_away(
         self, target: ReplacementTarget, attempt: Attempt, name: str, voters: dict[str, MemberStatus]
     ) -> None:
-        """A leader that ends costs an election and a gap in the writes; a leader that was asked to go does not."""
+        """Transfer leadership if the pod's member is the leader: stopping a leader stalls writes for an election."""
         mine = voters.get(name)
         if mine is None:
             raise NotYet(f"{name} is not among the {len(voters)} healthy voters")
@@ -221,12 +224,12 @@ class RestartActivities:
         output_of("etcdctl move-leader", answer)
         report_progress(f"leadership moved to {follower.member_id}")
 
-    async def _wait_for_all(
+    async def _wait_for_all_voters(
         self, target: ReplacementTarget, stateful_set: Object, pods: Sequence[Object] = ()
     ) -> dict[str, MemberStatus]:
-        """All voters healthy by themselves, each by its pod: a restart is allowed only then.
+        """Wait until every voter reports itself healthy and a leader exists, which is the precondition of a restart.
 
-        The `pods` that are known are asked first; a pod that was re-created has the same name.
+        The given `pods` are queried first, without listing the pods again: a re-created pod has the same name.
         """
         began, watch = time.monotonic(), PodWatch(self._tools, target)
         while True:
@@ -248,7 +251,7 @@ class RestartActivities:
             await asyncio.sleep(pause_after(time.monotonic() - began))
 
 
-def _makes_pod(stateful_set: Object, target: ReplacementTarget) -> bool:
+def _would_recreate_pod(stateful_set: Object, target: ReplacementTarget) -> bool:
     """Whether the StatefulSet is not scaled below the pod's ordinal."""
     spec = stateful_set["spec"]
     first = (spec.get("ordinals") or {}).get("start", 0)

@@ -1,8 +1,8 @@
-"""Steps 3 and 10 of the runbook: the flag `--initial-cluster-state`, and the update strategy that it needs.
+"""Steps 3 and 10 of the runbook: set and restore the flag `--initial-cluster-state`, and the update strategy.
 
-Any edit of the pod template starts a rollout, which respects neither budgets nor etcd. So the flag and
-`updateStrategy: OnDelete` change in one patch. The strategy is restored only when no pod differs from the template any
-more, and the StatefulSet controller never restarts anything (docs/contract.md, Order, 3 and 8;
+Any edit of the pod template starts a rollout, which respects neither PodDisruptionBudgets nor etcd's quorum. So the
+flag and `updateStrategy: OnDelete` are set in one patch. The strategy is restored only when no pod differs from the
+template, so the StatefulSet controller never restarts a pod (docs/contract.md, Order, 3 and 8;
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies).
 """
 
@@ -34,7 +34,7 @@ SERVICE_TRIES = 5
 
 
 class StatefulSetActivities:
-    """Steps that act on the StatefulSet."""
+    """Activities that edit and restore the etcd StatefulSet."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -42,22 +42,23 @@ class StatefulSetActivities:
 
     @step(attempt=90, total=400, undo=("restore_flag_and_strategy", "replace_pod_with_wrong_flag"))
     async def join_existing_on_delete(self, input: StepInput) -> StepResult:
-        """Set the flag to `existing` and the strategy to `OnDelete` in one patch; done if both are set.
+        """Set the flag to `existing` and the update strategy to `OnDelete` in one patch. Done if both are set.
 
-        Where the headless Service names only Ready pods, it names all of them until the strategy is restored. The flag
-        or the strategy may be set already, by an unfinished replacement, or by a person after step 3 of the runbook.
-        A ConfigMap with the flag is copied first, and the template then names the copy.
-        Nothing is edited where the image adds the new member, and a controller would undo `OnDelete`.
+        Either may already have been set by an unfinished replacement, or by a person in step 3 of the runbook. If a
+        ConfigMap sets the flag, it is copied first, and the template then refers to the copy. If the headless Service
+        publishes only Ready pods, it is made to publish all pods until the strategy is restored.
+
+        The flag is not edited if the image adds the new member, nor the strategy if a controller would revert it.
         """
-        target, meanwhile = input.target, strategy_meanwhile(input.target)
+        target, temporary = input.target, strategy_meanwhile(input.target)
 
         def decide(found: Object) -> Patch:
             flag, strategy = flag_of(found, target), found["spec"]["updateStrategy"]
-            if flag == target.flag.existing and strategy == meanwhile:
+            if flag == target.flag.existing and strategy == temporary:
                 return []
             if flag not in (target.flag.original, target.flag.existing) or strategy not in (
                 target.update_strategy,
-                meanwhile,
+                temporary,
             ):
                 raise PreconditionFailed(
                     f"somebody else edits the StatefulSet: the flag is {flag!r}, the updateStrategy {strategy}"
@@ -66,7 +67,7 @@ class StatefulSetActivities:
                 tested(target.flag.path, flag),
                 tested("/spec/updateStrategy", strategy),
                 replaced(target.flag.path, target.flag.existing),
-                replaced("/spec/updateStrategy", meanwhile),
+                replaced("/spec/updateStrategy", temporary),
             ]
 
         async with fenced(self._tools, input, defer=True) as attempt:
@@ -78,9 +79,9 @@ class StatefulSetActivities:
 
     @step(attempt=90, total=900, gives_back=True)
     async def restore_initial_cluster_state(self, input: StepInput) -> StepResult:
-        """Restore the flag, and leave the strategy `OnDelete`, so that no pod restarts; done if it is restored.
+        """Restore the flag, and keep the strategy `OnDelete` so that no pod restarts. Done if the flag is restored.
 
-        The next step, which restarts a pod for it, waits until the controller has seen it.
+        The next step, which restarts the new pod, waits until the StatefulSet controller has observed this edit.
         """
         target = input.target
 
@@ -101,7 +102,7 @@ class StatefulSetActivities:
 
     @step(attempt=90, total=900, gives_back=True)
     async def restore_update_strategy(self, input: StepInput) -> LeftInPlace:
-        """Restore the strategy, once no pod differs from the template; done if it is restored."""
+        """Restore the update strategy unless that would restart a pod, then the Service. Done if both are restored."""
         target = input.target
 
         def decide(found: Object) -> Patch:
@@ -124,17 +125,17 @@ class StatefulSetActivities:
             if others and target.update_strategy != strategy_meanwhile(target):
                 left = [f"{on_delete_stays(others)}; {way_to_roll_out(target)}"]
             else:
-                # No pod differs from the template, so that nothing depends on when the controller sees it.
+                # No pod differs from the template, so there is no need to wait for the controller.
                 await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
             left += await self._restore_service(attempt, target)
         return LeftInPlace(note="; ".join(left) or f"{target.update_strategy}", left=left)
 
     @step(attempt=120, gives_back=True, priority=FIRST)
     async def restore_flag_and_strategy(self, input: StepInput) -> LeftInPlace:
-        """Restore the flag, then the strategy, unless a survivor would be restarted for it.
+        """Compensation: restore the flag, then the update strategy unless that would restart a survivor.
 
-        The object is written even if it looks untouched: a late patch of ours tests the resourceVersion, and fails
-        then.
+        The StatefulSet is written even if it appears unedited. That changes its resourceVersion, so a delayed patch
+        from a stale attempt fails.
         """
         target = input.target
         async with fenced(self._tools, input) as attempt:
@@ -147,7 +148,7 @@ class StatefulSetActivities:
         return LeftInPlace(note="; ".join(left) or note, left=left)
 
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
-        """Restore the flag, then the strategy; return what stays, and why."""
+        """Restore the flag, then the update strategy; return a message for each thing that was not restored."""
         await self._template.edit(attempt, target, lambda found: flag_back(found, target) or [touch(found)])
         found = await self._template.edit(attempt, target, untouch)
         serving = await self._template.restore_strategy(attempt, target)
@@ -159,7 +160,7 @@ class StatefulSetActivities:
         return left
 
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
-        """Let the Service name all pods; after the removal an error stops nothing, because the guard tries again."""
+        """Make the Service publish not-Ready pods. After the removal an error is only reported: the guard retries."""
         try:
             await name_all_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
@@ -168,14 +169,15 @@ class StatefulSetActivities:
             report_progress(f"Service {target.service_to_widen} does not name the new member yet: {error}")
 
     async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
-        """Restore the Service, which comes last; one that cannot be changed is left, and stops nothing."""
+        """Restore the headless Service. If that is impossible, return a message with the remedy instead of failing."""
         try:
             await name_ready_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise
             return [
-                f"Service {target.service_to_widen} still names pods that are not Ready ({error}); {way_to_restore(target)}"
+                f"Service {target.service_to_widen} still names pods that are not Ready ({error});"
+                f" {way_to_restore(target)}"
             ]
         return []
 

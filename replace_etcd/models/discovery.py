@@ -1,4 +1,4 @@
-"""What a StatefulSet says about the etcd in it, and what `discover` asks the worker."""
+"""The description of an etcd that is read from its StatefulSet, and the input and result of `discover`."""
 
 from datetime import datetime
 from enum import StrEnum
@@ -13,22 +13,22 @@ from replace_etcd.models.variants import Joining, joining_for
 WORKFLOW_TYPE = "DiscoverEtcd"
 ID_PREFIX = "discover-etcd."
 POD = "{pod}"
-"""Stands for the pod's name in URLs and paths, which are those of every member."""
+"""The placeholder for the pod name in URLs and paths, which describe all members at once."""
 
 
 class JoinMethod(StrEnum):
-    """Who adds the new member after the failed one was removed."""
+    """Who adds the new member after the failed member was removed."""
 
     ADDED = "added"
-    """Nothing does it by itself: whoever replaces the member has to add it."""
+    """Nothing in the cluster adds the member: whoever replaces the member has to add it."""
     IMAGE = "image"
-    """The image or its scripts: a pod with an empty data directory adds itself."""
+    """The etcd image or its scripts: a pod with an empty data directory adds its own member."""
     OPERATOR = "operator"
     """An operator that also owns the StatefulSet."""
 
 
 class Certificates(Message):
-    """Files in etcd's container; empty where its flags name none."""
+    """The paths of TLS files in the etcd container; empty if etcd's flags name none."""
 
     certificate: str = ""
     key: str = ""
@@ -36,7 +36,7 @@ class Certificates(Message):
 
 
 class DataDirectory(Message):
-    """Where the data is: in the container, and on the volume."""
+    """Where etcd's data directory is, in the container and on the volume."""
 
     path: str
     claim_template: str
@@ -45,7 +45,7 @@ class DataDirectory(Message):
 
 
 class HostedEtcd(Message):
-    """The etcd of one StatefulSet."""
+    """The etcd cluster that one StatefulSet runs, as its manifest describes it."""
 
     namespace: str
     name: str
@@ -53,26 +53,26 @@ class HostedEtcd(Message):
     container: str
     flags_from: list[str] = []
     client_certificates: Certificates = Certificates()
-    """What etcd shows to clients, and the CA of theirs."""
+    """The certificate that etcd presents to clients, and the CA with which it verifies their certificates."""
     peer_certificates: Certificates = Certificates()
     client_urls: list[str] = []
     peer_urls: list[str] = []
     data: DataDirectory | None = None
     recognised_as: str = ""
-    """The product that deploys it; empty if unknown."""
+    """The product that deploys this etcd; empty if unknown."""
     evidence: list[str] = []
-    """What it is recognised by."""
+    """The parts of the manifest by which the product was recognised."""
     join_method: JoinMethod = Field(default=JoinMethod.ADDED, alias="way_back")
     own_way: str = ""
-    """How its members are replaced if not by replace-etcd; empty if that does it."""
+    """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
     is_reconciled: bool = False
-    """Whether a controller writes StatefulSet and PodDisruptionBudget again, whoever changes them."""
+    """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""
     why_not: str = ""
-    """Why replace-etcd cannot replace a member of it; empty if nothing was found against it."""
+    """Why replace-etcd cannot replace a member of this etcd; empty if no obstacle was found."""
 
     @property
     def joins_by_itself(self) -> bool:
-        """Whether replace-etcd replaces its members, but for adding the new one, which the image does."""
+        """Whether the etcd image adds the new member, while replace-etcd does the rest of the replacement."""
         return self.join_method is JoinMethod.IMAGE
 
     @property
@@ -84,15 +84,15 @@ class HostedEtcd(Message):
 class DiscoveryRequest(Input):
     """The input of `DiscoverEtcd`."""
 
-    user_cluster: Namespace | None = Field(default=None, description="look in this namespace only")
+    user_cluster: Namespace | None = Field(default=None, description="search this namespace only")
 
 
 class DiscoveryResult(StepResult):
-    """The result of the step."""
+    """The result of the activity that lists the etcd StatefulSets."""
 
     etcds: list[HostedEtcd] = []
     not_seen: list[str] = []
-    """What the worker may not read, and what to do about it."""
+    """What the worker has no permission to read, each with its remedy."""
 
 
 class Discovery(Message):

@@ -1,4 +1,4 @@
-"""What `ReplaceFailedReplicas` takes, keeps and returns: one row for each user cluster with a failed replica."""
+"""The input, state and result of `ReplaceFailedReplicas`, which replaces the failed replicas of many user clusters."""
 
 import hashlib
 from collections import Counter
@@ -29,22 +29,22 @@ from replace_etcd.models.steps import LONG_AGO, StepResult
 WORKFLOW_TYPE = "ReplaceFailedReplicas"
 ID_PREFIX = "replace-failed-etcd."
 LONGEST_REASON = 300
-"""Thousands of rows fit into one payload of Temporal; the workflow or `plan` has the whole reason."""
+"""Reasons are truncated so that thousands of rows fit into one Temporal payload. The replacement has the full text."""
 GOOD = (Outcome.PLANNED, Outcome.REPLACED)
 
 AtLeastOne = Annotated[int, Field(ge=1, le=10_000)]
 
 
 class FailedReplicasRequest(Input):
-    """The input of `ReplaceFailedReplicas`; the fields below `dry_run` are those of each replacement."""
+    """The input of `ReplaceFailedReplicas`. The fields after `dry_run` are passed on to each replacement."""
 
     node: NodeName | None = Field(default=None, description="only replicas on this node")
     at_once: int = Field(default=5, ge=1, le=100, description="how many replacements run at the same time")
     max_incomplete: AtLeastOne = Field(
-        default=1, description="start no more after so many that failed past the removal"
+        default=1, description="start no more replacements once this many have failed after the removal"
     )
     max_refused: AtLeastOne = Field(
-        default=3, description="start no more after so many that were refused or rolled back"
+        default=3, description="start no more replacements once this many were refused or rolled back"
     )
     dry_run: bool = False
     incident: FreeText | None = None
@@ -52,7 +52,7 @@ class FailedReplicasRequest(Input):
     reason: FreeText | None = None
     join_as: JoinAs = JoinAs.AUTO
     pod_disruption_budget: PdbMode = PdbMode.DELETE
-    drain: DrainMode = DrainMode.REPLICA  # a drain of the node would evict the replicas of the others
+    drain: DrainMode = DrainMode.REPLICA  # a drain of the node would evict other user clusters' replicas
     limits: Limits = Limits()
     delete_emptydir_data: bool = True
     force_drain: bool = False
@@ -61,11 +61,11 @@ class FailedReplicasRequest(Input):
 
     @property
     def where(self) -> str:
-        """Where it looks for them, for people."""
+        """Where failed replicas are searched for, as a phrase for messages."""
         return f"on {self.node}" if self.node else "in the admin cluster"
 
     def replacement_of(self, replica: "FailedReplica") -> ReplacementRequest:
-        """The request for one of them."""
+        """Return the request for the replacement of one failed replica."""
         own = {"node", "at_once", "max_incomplete", "max_refused", "dry_run"}
         which = {
             "user_cluster": replica.user_cluster,
@@ -77,21 +77,21 @@ class FailedReplicasRequest(Input):
 
 
 class Stage(StrEnum):
-    """How far a replica is."""
+    """How far the replacement of one replica has progressed."""
 
     FOUND = "found"
     PLANNED = "planned"
     STARTING = "starting"
     RUNNING = "running"
     ALREADY_RUNNING = "already_running"
-    """Somebody else started its replacement; that one is left alone."""
+    """Somebody else started a replacement of this replica, which is left alone."""
     RECOVERED = "recovered"
-    """The member serves again, so that nothing had to be replaced."""
+    """The member serves again, so nothing had to be replaced."""
     ENDED = "ended"
 
 
 class FailedReplica(Message):
-    """The failed replica of one user cluster, and what has become of it."""
+    """The failed replica of one user cluster, and the state of its replacement."""
 
     model_config = ConfigDict(frozen=False)
 
@@ -107,35 +107,35 @@ class FailedReplica(Message):
     started_at: datetime | None = None
     ended_at: datetime | None = None
     approved_digest: str = ""
-    """Stands for the pins of the plan that is to be approved."""
+    """The digest of the target in the plan that is submitted for approval."""
     digest_without_node: str = ""
-    """The same if the node is deleted meanwhile; empty if it is Ready."""
+    """The digest that applies if the node is deleted in the meantime; empty if the node is Ready."""
     lost_lease: str | None = None
-    """When its node last renewed its Lease; None if the node is Ready."""
+    """When the replica's node last renewed its Lease; None if the node is Ready."""
     is_held: bool = False
-    """Whether it has failed past the removal, and waits for people."""
+    """Whether the replacement failed after the member was removed, and is on hold until a person decides."""
 
     @property
     def state(self) -> str:
-        """Its outcome, or how far it is."""
+        """The outcome of the replacement, or its stage if it has no outcome."""
         return (self.outcome or self.stage).value
 
     def end(self, outcome: Outcome, reason: str, at: datetime) -> None:
-        """Note how it ended."""
+        """Record the outcome of the replacement."""
         self.stage, self.outcome, self.ended_at = Stage.ENDED, outcome, at
         self.explain(reason)
 
     def recover(self, reason: str, at: datetime) -> None:
-        """Note that its member serves again."""
+        """Record that the member serves again without a replacement."""
         self.stage, self.outcome, self.ended_at = Stage.RECOVERED, None, at
         self.explain(reason)
 
     def explain(self, reason: str) -> None:
-        """Keep the beginning of a reason."""
+        """Store the reason, truncated to `LONGEST_REASON` characters."""
         self.reason = reason if len(reason) <= LONGEST_REASON else f"{reason[:LONGEST_REASON]}…"
 
     def as_step(self) -> Step:
-        """For `progress`, so that `watch` prints a line as soon as it has ended."""
+        """Return this replica as a step of the `progress` query, so that `watch` prints a line when it has ended."""
         ended = self.ended_at or LONG_AGO
         return Step(
             name=self.user_cluster,
@@ -149,7 +149,7 @@ class FailedReplica(Message):
 
 
 class Continued(Message):
-    """What one run hands to the next, which continues it with a new history."""
+    """The state that one workflow run passes to the next run when it continues as new."""
 
     model_config = ConfigDict(frozen=False)
 
@@ -158,15 +158,18 @@ class Continued(Message):
     approved: Approval | None = None
     node_down: SignedReason | None = None
     incomplete: int = 0
-    """How many have failed past the removal since somebody last said `retry`."""
+    """How many replacements have failed after the removal since somebody last answered `retry`."""
     refused: int = 0
     told: int = 0
-    """How many events the audit has of the runs before."""
+    """How many events the earlier runs have written to the audit trail."""
     admin_cluster: str = ""
 
 
 class FailedReplicasResult(ReplacementResult):
-    """The result: `outcome` is the worst of all, so that `watch` and `status` read it as that of one replacement."""
+    """The result of `ReplaceFailedReplicas`.
+
+    `outcome` is the worst outcome of all replicas, so `watch` and `status` can read it like a single replacement's.
+    """
 
     user_cluster: str = ""
     replicas: list[FailedReplica] = []
@@ -174,18 +177,18 @@ class FailedReplicasResult(ReplacementResult):
 
 
 class RunningQuery(Message):
-    """Of which user clusters a replacement may be running."""
+    """The user clusters for which to find out whether a replacement is running."""
 
     user_clusters: list[str]
 
 
 class RunningReplacements(StepResult):
-    """Those of which one is running, with its run id, and the pod whose member it replaces, if that is known."""
+    """For each user cluster with a running replacement: the run ID and, if known, the pod that is being replaced."""
 
     run_ids: dict[str, str] = {}
     replicas: dict[str, str] = {}
     admin_cluster: str = ""
-    """The worker's, because a workflow cannot read settings; its replacements get their ids by it."""
+    """The worker's admin cluster, which is part of the replacements' workflow IDs. A workflow cannot read settings."""
 
 
 class ReplacementEnded(StepResult):
@@ -196,10 +199,10 @@ class ReplacementEnded(StepResult):
 
 
 class ApprovedPlan(Message):
-    """The plan that people have approved together with others, for the replacement that is to carry out this one only.
+    """A plan that was approved together with other plans. The replacement that receives it may run only this plan.
 
-    `node_down` is somebody's word that the node is off, void if the node has renewed its Lease since `lost_lease`.
-    `digest_without_node` stands for the plan if a node that was not Ready is deleted meanwhile.
+    `node_down` is a person's confirmation that the node is off. It is void if the node has renewed its Lease since
+    `lost_lease`. `digest_without_node` identifies the plan if a node that was not Ready is deleted in the meantime.
     """
 
     digest: str
@@ -210,7 +213,7 @@ class ApprovedPlan(Message):
 
 
 class ReplicaEvent(Message):
-    """What a replacement tells `ReplaceFailedReplicas`, which tells people about all of them together."""
+    """An event that a replacement reports to `ReplaceFailedReplicas`, which sends one notification for all replicas."""
 
     run_id: str
     event: WaitReason | Outcome
@@ -218,28 +221,28 @@ class ReplicaEvent(Message):
 
 
 def digest(target: ReplacementTarget) -> str:
-    """A short text that differs if the pins do, apart from whether the node is Ready: it may come back meanwhile.
+    """Return a short hash of the target, to which an approval is bound.
 
-    `follows_earlier_removal` is left out, so that workers of an earlier release, which do not know it, find the same.
+    The readiness of the node is left out, because the node may recover in the meantime. `follows_earlier_removal` is
+    left out so that workers of an earlier release, which lack that field, compute the same hash.
     """
     lasting = target.model_copy(update={"node_ready": True, "node_lease": ""})
-    return hashlib.sha256(lasting.model_dump_json(exclude={"follows_earlier_removal"}).encode()).hexdigest()[
-        :24
-    ]
+    text = lasting.model_dump_json(exclude={"follows_earlier_removal"})
+    return hashlib.sha256(text.encode()).hexdigest()[:24]
 
 
 def counts(replicas: Iterable[FailedReplica]) -> dict[str, int]:
-    """How many there are of each state."""
+    """Return the number of replicas in each state."""
     return dict(Counter(each.state for each in replicas))
 
 
 def in_words(replicas: Iterable[FailedReplica]) -> str:
-    """The counts for people."""
+    """Return the number of replicas in each state as text, such as "2 replaced, 1 refused"."""
     return ", ".join(f"{number} {state.replace('_', ' ')}" for state, number in counts(replicas).items())
 
 
 def first_reason(replicas: Iterable[FailedReplica], outcome: Outcome) -> str:
-    """Why the first one with this outcome has it: often the others have it for the same reason."""
+    """Return the reason of the first replica with this outcome. The other replicas often have the same reason."""
     reasons = (
         f"{each.user_cluster}: {each.reason}" for each in replicas if each.outcome is outcome and each.reason
     )
@@ -247,12 +250,12 @@ def first_reason(replicas: Iterable[FailedReplica], outcome: Outcome) -> str:
 
 
 def worst_outcome(replicas: Iterable[FailedReplica]) -> Outcome:
-    """The outcome of the whole; `refused` if nothing was begun."""
+    """Return the worst outcome among the replicas; `refused` if no replacement was started."""
     outcomes = {Outcome.REPLACED if each.stage is Stage.RECOVERED else each.outcome for each in replicas}
-    input = (
+    worst_first = (
         (Outcome.LEFT_INCOMPLETE, {Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED}),
         (Outcome.ROLLED_BACK, {Outcome.ROLLED_BACK, Outcome.CANCELLED}),
         (Outcome.REFUSED, {Outcome.REFUSED, Outcome.DECLINED}),
         (Outcome.REPLACED, {Outcome.REPLACED}),
     )
-    return next((worst for worst, those in input if outcomes & those), Outcome.REFUSED)
+    return next((worst for worst, group in worst_first if outcomes & group), Outcome.REFUSED)

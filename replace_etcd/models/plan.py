@@ -1,8 +1,4 @@
-"""The result of the preflight: verdicts for people, and pins for every later step.
-
-A pin is an identity (uid, member id) that is read once, before anything changes. Later steps may only confirm pins: a
-name that is looked up again can mean another object (docs/contract.md, Etcd rules).
-"""
+"""The result of the preflight: the verdict of each check, the planned actions, and the target for all later steps."""
 
 from datetime import datetime
 from enum import StrEnum
@@ -21,9 +17,9 @@ from replace_etcd.models.target import Survivor as Survivor  # noqa: PLC0414
 from replace_etcd.models.way_out import WayOut
 
 NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
-"""The way out of the check that refuses on a healthy cluster."""
+"""The remedy of the check that refuses because the cluster is healthy. Code compares this text."""
 REPLICA_RECOMMENDED = "recommended: --drain replica"
-"""In the evidence of a plan that would drain the whole node."""
+"""Appears in the evidence of the drain check if the plan would drain the whole node."""
 
 
 class Verdict(StrEnum):
@@ -35,25 +31,25 @@ class Verdict(StrEnum):
 
 
 class Check(Message):
-    """One check: what was found, and, if it refuses or warns, the way out."""
+    """The result of one preflight check: its verdict, its evidence and, if it refuses or warns, the remedy."""
 
     name: str
     verdict: Verdict
     evidence: str
     way_out: str = ""
-    """For people: a sentence, with the commands in it."""
+    """The remedy as one text for people, including its commands."""
     commands: IfSet[list[str]] = []
-    """The commands of the way out, in their order, each one line for a shell."""
+    """The commands of the remedy in the order to run them, each a single shell line."""
 
     @classmethod
     def of(cls, name: str, verdict: Verdict, evidence: str, way_out: WayOut | str = "") -> Self:
-        """Return a check whose way out is a sentence, or a sentence and commands."""
+        """Return a check from a remedy that is either a sentence, or a `WayOut` with commands."""
         commands = way_out.commands if isinstance(way_out, WayOut) else []
         return cls(name=name, verdict=verdict, evidence=evidence, way_out=str(way_out), commands=commands)
 
 
 class Member(Message):
-    """A member as etcd lists it. Its id is hexadecimal text, because JSON readers do not keep 64 bits."""
+    """An entry of etcd's member list. The ID is hexadecimal text, because many JSON readers round 64-bit numbers."""
 
     id: str
     name: str = ""
@@ -63,18 +59,18 @@ class Member(Message):
 
     @property
     def started(self) -> bool:
-        """Whether the member has started: only then it has published its name."""
+        """Whether the member has ever started: etcd lists a member's name only after its first start."""
         return bool(self.name)
 
 
 class Backup(Message):
-    """A PodDisruptionBudget without the fields that a server sets; None if there was none."""
+    """A copy of a PodDisruptionBudget without its server-set fields. `manifest` is None if no PDB existed."""
 
     manifest: dict[str, Any] | None = None
 
 
 class DrainedPod(Message):
-    """A pod on the node, and whether the drain evicts it."""
+    """A pod on the failed replica's node, and whether the drain evicts it."""
 
     namespace: str
     name: str
@@ -84,12 +80,14 @@ class DrainedPod(Message):
 
 
 class Resume(Successor):
-    """Where an unfinished replacement, or a runbook that a person left half done, is continued.
+    """Where a run continues an unfinished replacement, or a runbook that a person left half done.
 
-    `step` is the first phase: `protecting` (nothing is removed yet), `cleaning` (the member is removed), `adding` (its
-    directory is empty, or the new member is listed) or `restoring` (the new member is a voter). `previous_run_ids` are
-    the first runs whose record is taken over: this run restores what they changed. With `alarm_stands` the removed
-    member has left an alarm, and etcd refuses writes until it is disarmed.
+    `step` is the first phase to run: `protecting` (nothing is removed yet), `cleaning` (the member is removed),
+    `adding` (the data directory is empty, or the new member is listed) or `restoring` (the new member is a voter).
+
+    `previous_run_ids` are the first run IDs of the replacements whose record is taken over; this run restores what they
+    changed. `alarm_stands` means that the removed member left an alarm, so etcd refuses writes until the alarm is
+    disarmed.
     """
 
     step: Phase
@@ -103,13 +101,13 @@ class Plan(Message):
     """The read-only plan: what will be done to which object, and the result of every check."""
 
     diagnosis: IfSet[EtcdDiagnosis | None] = None
-    """None if the preflight ended before it could ask etcd."""
+    """None if the preflight ended before it could query etcd."""
     checks: list[Check]
     actions: list[str]
     drained: list[DrainedPod] = []
     target: ReplacementTarget | None = Field(default=None, alias="pins")
     for_steps: IfSet[dict[str, Any]] = {}
-    """Fields of the pins that only describe our Pods, or are measured. An approval binds `target`, and not these."""
+    """Fields of the target that are measured, or only configure replace-etcd's own Pods. No approval covers them."""
     members: list[Member] = []
     resume: Resume | None = None
     silent_seconds: float = 0.0
@@ -122,15 +120,15 @@ class Plan(Message):
         return [check for check in self.checks if check.verdict is Verdict.REFUSE]
 
     def target_for_steps(self, target: ReplacementTarget) -> ReplacementTarget:
-        """Return the pins that the orders carry."""
+        """Return the target as the steps receive it: with the fields in `for_steps` filled in."""
         return target.model_copy(update=self.for_steps)
 
     def with_checks(self, checks: list[Check]) -> Self:
-        """Return the plan with checks that a later step has made, in place of those with the same names."""
+        """Return the plan with the checks that a later step made, which replace earlier checks of the same name."""
         names = {check.name for check in checks}
         return self.model_copy(update={"checks": [*(c for c in self.checks if c.name not in names), *checks]})
 
     @property
     def is_needless(self) -> bool:
-        """Whether all that refuses is that no member has failed."""
+        """Whether the only reason to refuse is that no member has failed."""
         return [check.way_out for check in self.refusals] == [NOTHING_TO_REPLACE]

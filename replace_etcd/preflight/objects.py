@@ -1,4 +1,4 @@
-"""Preflight, first part: the admin cluster, the user cluster and its objects."""
+"""Preflight, first part: checks the admin cluster, the user cluster, and the Kubernetes objects of its etcd."""
 
 from itertools import count
 
@@ -45,14 +45,14 @@ from replace_etcd.preflight.stateful_set.versions import check_versions
 
 
 async def check_admin_cluster(state: PreflightState) -> None:
-    """Check that the admin cluster answers, and that this procedure is for this user cluster."""
+    """Check that the admin cluster answers, and that a replacement is allowed in this user cluster."""
     version = await state.tools.cluster.version()
     state.findings.ok("admin cluster", f"Kubernetes {version} answers")
     await run_check(state, check_versions, _kubeception, check_record, _fleet_stop)
 
 
 async def check_objects(state: PreflightState) -> None:
-    """Read StatefulSet, container, flag and budget."""
+    """Find and check the StatefulSet, its etcd container, `--initial-cluster-state` and the PodDisruptionBudget."""
     findings = state.findings
     stateful_set = await _find_stateful_set(state)
     if stateful_set is None or refuse_if_others_replace(state, stateful_set):
@@ -77,7 +77,7 @@ async def check_objects(state: PreflightState) -> None:
 
 
 async def _refuse_too_few(state: PreflightState, why: str) -> None:
-    """Tell a small etcd from one that was scaled down: the members of the deleted pods are only stopped."""
+    """Refuse a StatefulSet with too few replicas. If it was scaled down, the remedy is to scale it up again."""
     name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
     claims = await _claims_without_pod(state)
     if not claims:
@@ -94,7 +94,7 @@ async def _refuse_too_few(state: PreflightState, why: str) -> None:
 
 
 async def _claims_without_pod(state: PreflightState) -> list[str]:
-    """Return a claim for each ordinal that follows the last pod's, as far as they are kept."""
+    """Return the claims that remain from a scale-down: those of consecutive ordinals after the last pod's."""
     spec, kept = state.stateful_set["spec"], list[str]()
     first = (spec.get("ordinals") or {}).get("start", 0)
     for template in (spec.get("volumeClaimTemplates") or [])[:1]:
@@ -108,7 +108,7 @@ async def _claims_without_pod(state: PreflightState) -> list[str]:
 
 
 async def _find_stateful_set(state: PreflightState) -> Object | None:
-    """Find the StatefulSet; an unfinished replacement of another one comes first, because the record is one."""
+    """Find the StatefulSet. Refuse if another one has an unfinished replacement: a namespace has only one record."""
     request, target = state.request, state.record.target if state.record else None
     begun = stateful_set_name(target) if target else None
     named = request.stateful_set or (None if request.failed_replica else begun)
@@ -124,18 +124,20 @@ async def _find_stateful_set(state: PreflightState) -> Object | None:
 
 
 async def _unfinished(state: PreflightState, begun: str) -> tuple[str, WayOut]:
-    """Return why no other etcd of the namespace is replaced now, and how to finish the replacement that was begun."""
+    """Return the evidence and the remedy if another StatefulSet in the namespace has an unfinished replacement."""
     namespace, node = state.namespace, state.record.node if state.record else ""
     evidence = f"the unfinished replacement in {namespace} is of {begun}"
     if await state.tools.cluster.get(STATEFUL_SET, begun, namespace):
         return evidence, _finish_first(namespace, begun)
-    sentence = f"if it is gone for good, see that {node} is not left cordoned, and delete the record"
+    sentence = (
+        f"if the StatefulSet is gone for good, check that {node} is not left cordoned, and delete the record"
+    )
     return f"{evidence}, which is gone", _delete_config_map(sentence, namespace, state.tools.settings.record)
 
 
 def _finish_first(namespace: str, stateful_set: str) -> WayOut:
     start = f"replace-etcd start --user-cluster {namespace} --stateful-set {stateful_set}"
-    return WayOut(sentence="finish that one first", commands=[start])
+    return WayOut(sentence="finish that replacement first", commands=[start])
 
 
 def _delete_config_map(sentence: str, namespace: str, name: str) -> WayOut:
@@ -163,7 +165,7 @@ async def _find_flag(state: PreflightState) -> None:
 
 
 def _set_flag(state: PreflightState, error: NotFound) -> WayOut:
-    """Return the way out where the flag cannot be edited; a variable in `env` overrides one of a ConfigMap."""
+    """Return the remedy if `--initial-cluster-state` cannot be edited. A variable in `env` overrides a ConfigMap."""
     found = state.stateful_set
     if not state.container:
         return WayOut(sentence="set REPLACE_ETCD_CONTAINER to the etcd container")
@@ -179,7 +181,7 @@ def _set_flag(state: PreflightState, error: NotFound) -> WayOut:
             variable["valueFrom"] = None
         commands = [kubectl_commands.edit_container(found, state.container, env=[variable])]
     else:
-        sentence = "let the args have it once, as --initial-cluster-state=new, and no --config-file"
+        sentence = "set --initial-cluster-state=new exactly once in the args, and use no --config-file"
         commands = kubectl_commands.edit_by_hand(found)
     return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
 
@@ -195,21 +197,21 @@ def _place_of_flag(state: PreflightState) -> str:
 
 
 async def _copy_of_config_map(state: PreflightState) -> None:
-    """Refuse if the name of the copy is taken by something else."""
+    """Refuse if an unrelated ConfigMap has the name that the edited copy of the flag's ConfigMap needs."""
     flag = state.flag
     if not is_in_config_map(flag) or flag.original == flag.existing:
         return
     found = await state.tools.cluster.get(CONFIG_MAP, flag.existing, state.namespace)
     if found is not None and copied_from(found) != flag.original:
-        evidence = f"there is a ConfigMap {flag.existing} that is no copy of {flag.original}"
+        evidence = f"there is a ConfigMap {flag.existing} that is not a copy of {flag.original}"
         way_out = _delete_config_map("if nothing uses it, delete it", state.namespace, flag.existing)
         state.findings.refuse("copy of the ConfigMap", evidence, way_out)
 
 
 async def _read_config_maps(state: PreflightState, template: Object) -> None:
-    """Read those of the template and of the pods, which differ while a replacement is unfinished.
+    """Read the ConfigMaps of the template and of the pods, which differ while a replacement is unfinished.
 
-    A copy that somebody has deleted meanwhile is made again by the next step; here its original stands for it.
+    If somebody has deleted the edited copy, the next step re-creates it; here it is derived from the original.
     """
     specs = [template, *(pod["spec"] for pod in state.pods.values())]
     state.config_maps = found = await read_config_maps(
@@ -231,7 +233,7 @@ async def _read_config_maps(state: PreflightState, template: Object) -> None:
 
 
 async def find_certificates(state: PreflightState) -> None:
-    """Find the volumes with the files that `etcdctl` uses, or the only Secret with the prefix that is set."""
+    """Find the volumes with the TLS files for `etcdctl`, or else the only Secret with the configured name prefix."""
     settings = state.tools.settings
     prefix = settings.certificates_secret_prefix
     if "certificates_secret_prefix" not in settings.model_fields_set and state.etcdctl is not None:
@@ -269,13 +271,13 @@ async def find_certificates(state: PreflightState) -> None:
 
 
 async def _fleet_stop(state: PreflightState) -> None:
-    """Refuse while there is a stop, unless the member is already removed: one more failure could cost the quorum."""
+    """Refuse during a fleet-wide stop, unless the member is already removed and one more failure could lose quorum."""
     name, place = "fleet-wide stop", state.tools.settings.stop_config_map
     stopped = await stop_reason(state.tools)
     if stopped is None:
         state.findings.ok(name, f"there is no ConfigMap {place}")
     elif state.record is not None and state.record.furthest in PAST_THE_REMOVAL:
-        state.findings.warn(name, f"{stopped}; this one is finished, because its member is already removed")
+        state.findings.warn(name, f"{stopped}; this replacement continues: its member is already removed")
     else:
         namespace, _, config_map = place.partition("/")
         way_out = _delete_config_map("ask who created it; this lifts the stop", namespace, config_map)
@@ -296,11 +298,11 @@ async def _kubeception(state: PreflightState) -> None:
     v2 = owner["spec"].get("enableControlplaneV2") is True
     evidence = "Controlplane V2 is enabled" if v2 else "kubeception, Controlplane V2 is not enabled"
     state.findings.judge("user cluster", not v2, evidence, "this procedure is for kubeception clusters only")
-    _at_rest(state, owner)
+    _check_no_upgrade(state, owner)
 
 
-def _at_rest(state: PreflightState, owner: Object) -> None:
-    """Refuse during an upgrade: the user cluster's controllers would overwrite every edit of the StatefulSet."""
+def _check_no_upgrade(state: PreflightState, owner: Object) -> None:
+    """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
         state.findings.refuse("no upgrade", "; ".join(signs), "wait until it has ended, then start again")
     elif doubts := unclear_conditions(owner):

@@ -1,4 +1,4 @@
-"""The plan of a replacement: the checks, the pinned objects, the actions."""
+"""Runs the preflight checks, and builds the target and the plan from what they found."""
 
 import time
 from datetime import UTC, datetime, timedelta
@@ -22,12 +22,12 @@ from replace_etcd.preflight.state import (
 )
 from replace_etcd.step import report_progress
 
-TRIES = 8  # with their pauses about 45 s, in which an API server restarts
+TRIES = 8  # about 45 s including the pauses, enough for an API server to restart
 FATAL = (check_objects, check_etcd, check_survivors)
 
 
 async def run_checks(state: PreflightState, *parts: PreflightCheck) -> None:
-    """Run the checks in turn; stop after an error in one of `FATAL`, because later checks need what it finds."""
+    """Run the checks in order. Stop after an error in a `FATAL` check, because later checks need its results."""
     for part in parts:
         report_progress(part.__name__.replace("_", " "))
         await run_check(state, part, fatal=part in FATAL)
@@ -36,7 +36,7 @@ async def run_checks(state: PreflightState, *parts: PreflightCheck) -> None:
 
 
 def target_of(state: PreflightState) -> ReplacementTarget:
-    """Return every identity that the replacement may touch, as the checks have found it."""
+    """Build the target, the objects that the replacement may touch, from what the checks have found."""
     request = state.request
     member, node = state.failed_member, state.node
     version = state.statuses[state.survivors[0].pod].version
@@ -44,7 +44,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
     strategy = state.stateful_set["spec"]["updateStrategy"]
     removed_id = earlier.member_id if earlier and state.is_removed else member.id
     if state.resume and state.resume.new_member_id == removed_id:
-        removed_id = ""  # a member is not the new one and the removed one at once
+        removed_id = ""  # the new member cannot also be the removed member
     return ReplacementTarget(
         user_cluster=request.user_cluster,
         replica=state.replica,
@@ -89,7 +89,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         node_ready=state.node_ready,
         volume_can_move=state.volume_can_move,
         volume_to_leave=state.volume_to_leave,
-        # A survivor's: no drain comes there, because it would evict the survivor.
+        # A survivor's node is never drained, because a drain would evict the survivor.
         utility_node=state.pods[state.survivors[0].pod]["spec"]["nodeName"] if state.volume_to_leave else "",
         pdb=state.pdb_name,
         pdb_uid=state.pdb["metadata"]["uid"] if state.pdb else None,
@@ -107,7 +107,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
 
 
 def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
-    """Return the plan; without pins the replacement is refused."""
+    """Build the plan from the results of the checks. A plan without a target means that the replacement is refused."""
     silent_since = state.asked_in_vain_at
     for_steps = _for_steps(target) if target else {}
     unset = {name: ReplacementTarget.model_fields[name].default for name in for_steps}
@@ -126,13 +126,13 @@ def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
 
 
 def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
-    """Return what is no change of the cluster if it differs after an approval, or after an upgrade of the worker."""
+    """Return the target's fields that may change after an approval or a worker upgrade without voiding the approval."""
     names = {"pod_fields", "image_user", "resources", "database_bytes"}
-    # With another image than the vendor's, 0.2.0 has pinned the security contexts, and its approvals include them.
+    # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.
     return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})
 
 
 def summary(checks: list[Check]) -> str:
-    """Count the verdicts."""
+    """Return the number of checks with each verdict as text, such as "20 ok, 1 warn"."""
     counts = {verdict: sum(check.verdict is verdict for check in checks) for verdict in Verdict}
     return ", ".join(f"{count} {verdict.value}" for verdict, count in counts.items() if count)

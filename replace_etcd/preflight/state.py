@@ -1,4 +1,4 @@
-"""What the checks of the preflight share: the verdicts, and the objects read so far."""
+"""The state that the preflight checks share: their verdicts, and the objects that they have read so far."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -40,22 +40,22 @@ from replace_etcd.toolbox import Toolbox
 
 
 class Findings:
-    """Verdicts, in the order of the checks."""
+    """Collects the results of checks, in the order in which the checks ran."""
 
     def __init__(self) -> None:
         self.checks: list[Check] = []
         self.may_go_on = True
 
     def ok(self, name: str, evidence: str) -> None:
-        """Nothing is wrong."""
+        """Record a check that passed."""
         self.checks.append(Check(name=name, verdict=Verdict.OK, evidence=evidence))
 
     def warn(self, name: str, evidence: str, way_out: WayOut | str = "") -> None:
-        """Something to know that is no reason to refuse."""
+        """Record a warning, which does not prevent the replacement."""
         self.checks.append(Check.of(name, Verdict.WARN, evidence, way_out))
 
     def refuse(self, name: str, evidence: str, way_out: WayOut | str, *, fatal: bool = False) -> None:
-        """A reason to refuse; `fatal` if later checks need what this one did not find."""
+        """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
         self.checks.append(Check.of(name, Verdict.REFUSE, evidence, way_out))
         self.may_go_on = self.may_go_on and not fatal
 
@@ -65,7 +65,7 @@ class Findings:
         return any(check.verdict is Verdict.REFUSE for check in self.checks)
 
     def judge(self, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> None:
-        """Ok if `holds` is true, otherwise a refusal."""
+        """Record a check that passed if `holds` is true, and a refusal otherwise."""
         if holds:
             self.ok(name, evidence)
         else:
@@ -74,7 +74,7 @@ class Findings:
 
 @dataclass
 class PreflightState:
-    """What the preflight has found so far; each check adds its part for the next ones."""
+    """What the preflight has found so far. Each check adds its results for the later checks."""
 
     tools: Toolbox
     request: ReplacementRequest
@@ -84,38 +84,38 @@ class PreflightState:
     container: str = ""
     etcdctl: EtcdctlAccess | None = None
     config_maps: ConfigMaps = field(default_factory=ConfigMaps)
-    """Those from which etcd takes options."""
+    """The ConfigMaps from which etcd takes options."""
     flag: FlagPlace = field(default_factory=lambda: FlagPlace(pointer="", original="", existing=""))
     joins_by_itself: bool = False
-    """Whether the image adds the new member."""
+    """Whether the etcd image adds the new member. Checks use `joining` instead."""
     is_reconciled: bool = False
-    """Whether a controller writes StatefulSet and budget again, so that neither is changed."""
+    """Whether a controller reverts edits of StatefulSet and PodDisruptionBudget. Checks use `edit_policy` instead."""
     pdb: Object | None = None
     pdb_name: str = ""
-    """The name of the budget, or of the temporary one if there is none."""
+    """The name of the PodDisruptionBudget, or the name for a temporary PDB if none exists."""
     service_to_widen: str = ""
-    """The headless Service, if it has to name pods that are not Ready until the end."""
+    """The headless Service, if it must publish the addresses of pods that are not Ready during the replacement."""
     etcd: EtcdClient | None = None
-    """It knows what the members were asked together with their lists."""
+    """The client that read the member lists. It keeps the other answers that were fetched together with them."""
     evidence: Evidence | None = None
     diagnosis: EtcdDiagnosis | None = None
     members: list[Member] = field(default_factory=list)
     statuses: dict[str, MemberStatus] = field(default_factory=dict)
-    """By pod, of the members that follow the majority's leader and are not known to have other data."""
+    """By pod name, the status of each member that follows the majority's leader and is not known to have diverged."""
     survivors: list[Survivor] = field(default_factory=list)
     replica: str = ""
     added_member_id: str = ""
-    """A successor of the failed member that somebody has added, and that has never started."""
+    """A new member that somebody has already added for the failed member, and that has never started."""
     follows_earlier_removal: bool = False
-    """Whether an earlier run has removed another member, and its replacement is not finished."""
+    """Whether an earlier run has removed another member, and has not finished that replacement."""
     pods_without_member: list[str] = field(default_factory=list)
-    """Other pods whose member somebody has removed: they are for later replacements."""
+    """Other pods whose member somebody has removed. Each needs its own replacement later."""
     failed_member: Member = field(default_factory=lambda: Member(id="", peer_urls=[]))
     claim: Object = field(default_factory=dict)
     certificates_secret: str = ""
     certificate_volumes: list[Object] = field(default_factory=list)
     unread_certificates: list[str] = field(default_factory=list)
-    """Files that the image of etcd cannot show."""
+    """Certificate files that could not be read in etcd's own image."""
     client_secret: str = ""
     client_password_key: str = ""
     client_endpoint: str = ""
@@ -125,9 +125,9 @@ class PreflightState:
     node_ready: bool = True
     volume_can_move: bool = False
     volume_to_leave: str = ""
-    """The PersistentVolume that only the dead node can use, if the replica is to start elsewhere on a new one."""
+    """The PersistentVolume that only the dead node can use, if the replica is to start elsewhere on a new volume."""
     volume_is_lost: bool = False
-    """Whether no Ready node can use the volume of the pod that does not answer, and the request lets it be left."""
+    """Whether no Ready node can use the failed pod's volume, and the request allows a new volume."""
     drained: list[DrainedPod] = field(default_factory=list)
     workflow_id: str = ""
     run_id: str = ""
@@ -137,13 +137,13 @@ class PreflightState:
     stray_utility_uid: str | None = None
     node_lease: str = ""
     owner_not_read: str = ""
-    """Why the vendor's object of the user cluster may not be read; other products have none."""
+    """The permission error from reading the vendor's user cluster object, which other products do not have."""
     asked_at: float = 0.0
-    """When the pods were last asked for their status, by the monotonic clock."""
+    """When the members' status was last requested, by the monotonic clock."""
     asked_in_vain_at: float | None = None
-    """When the failed member was first asked and did not answer, by the same clock."""
+    """When the failed member first failed to answer, by the monotonic clock."""
     patient: bool = False
-    """Whether there will be another attempt: a temporary error is no refusal then."""
+    """Whether the activity will be retried. A transient error then fails the attempt instead of causing a refusal."""
 
     @property
     def joining(self) -> Joining:
@@ -157,31 +157,31 @@ class PreflightState:
 
     @property
     def stateful_set_name(self) -> str:
-        """The name of the StatefulSet; before it is found, the one to look for first."""
+        """The name of the StatefulSet; until the StatefulSet is found, the name to try first."""
         found: str | None = self.stateful_set.get("metadata", {}).get("name")
         return found or self.request.stateful_set or self.tools.settings.stateful_set
 
     @property
     def etcd_container(self) -> Object:
-        """The etcd container in the pod template, with the options that ConfigMaps have; only for reading."""
+        """The etcd container of the pod template, with the options from ConfigMaps merged in. Only for reading."""
         template = as_started(self.stateful_set["spec"]["template"]["spec"], self.container, self.config_maps)
         container: Object = template["containers"][container_index(template, self.container)]
         return container
 
     def as_started(self, pod: str) -> Object:
-        """Return a pod, with the options of its etcd container that ConfigMaps have; only for reading."""
+        """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
         found = self.pods[pod]
         return {**found, "spec": as_started(found["spec"], self.container, self.config_maps, pod)}
 
     @property
     def cause(self) -> Cause | None:
-        """Why the replica that is to be replaced has failed; None if it has not, as at the end of a resumed run."""
+        """Why the replica to be replaced has failed; None if it is healthy, as at the end of a resumed run."""
         member = self.diagnosis.of(self.replica) if self.diagnosis else None
         return member.cause if member else None
 
     @property
     def is_proved_wrong(self) -> bool:
-        """Whether the failed member answers, and the majority has other data; an unfinished replacement remembers."""
+        """Whether the failed member answers, but its data differs from the majority's. The record remembers this."""
         earlier = self.record.target if self.record else None
         if earlier is not None and earlier.replica == self.replica and earlier.is_proved_wrong:
             return self.is_removed or earlier.member_id == self.failed_member.id
@@ -190,7 +190,7 @@ class PreflightState:
 
     @property
     def keeps_old_data(self) -> bool:
-        """Whether the old data stays until the new member has a vote; an unfinished replacement keeps its decision."""
+        """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
         earlier = self.record.target if self.record else None
         decided = earlier is not None and earlier.replica == self.replica and earlier.keeps_old_data
         return decided or (self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
@@ -202,16 +202,16 @@ class PreflightState:
         return replicas - len(self.pods_without_member)
 
     def joins_as_learner(self, version: str) -> bool:
-        """Whether the new member has no vote at first.
+        """Whether replace-etcd adds the new member as a learner.
 
-        An image decides by itself, and etcd lets nobody log in at a learner.
+        It does not if the image adds the member, or if clients log in with a password, which a learner does not allow.
         """
         possible = self.joining.workflow_adds_member and not credentials_of(self.etcd_container)
         return possible and joins_as_learner(version, self.request.join_as.value)
 
     @property
     def drains_node(self) -> bool:
-        """Whether the whole node is drained, and not only the failed pod evicted; never a dead one that is left."""
+        """Whether the whole node is drained, not only the failed pod evicted. Never if there is a `volume_to_leave`."""
         if self.volume_to_leave:
             return False
         mode = self.request.drain_mode
@@ -221,7 +221,7 @@ class PreflightState:
 
     @property
     def joins_only(self) -> bool:
-        """Whether the new member exists, so that nothing is evicted, mounted or wiped any more."""
+        """Whether the new member is already added, so that nothing is evicted, mounted or wiped any more."""
         return self.resume is not None and self.resume.step in (Phase.ADDING, Phase.RESTORING)
 
     @property
@@ -236,7 +236,7 @@ class PreflightState:
 
     @property
     def user_cluster(self) -> str:
-        """The user cluster, by the name that it has in the pins."""
+        """The namespace of the user cluster, under the same attribute name as in `ReplacementTarget`."""
         return self.request.user_cluster
 
 
@@ -244,9 +244,10 @@ PreflightCheck = Callable[[PreflightState], Awaitable[None]]
 
 
 def is_transient(state: PreflightState, error: ReplacementError) -> bool:
-    """Whether to check again later: an API server that restarts or is busy says nothing about the cluster.
+    """Whether to retry the preflight instead of refusing, because the error says nothing about the etcd cluster.
 
-    The same is true of this worker's own rate limit (status 0), and of an object that was re-created between two reads.
+    That applies to an API server that is restarting or overloaded, to this worker's own rate limit (status 0), and to
+    an object that was re-created between two reads.
     """
     busy = isinstance(error, ClusterError) and (error.status in (0, 429) or error.status >= 500)
     temporary = (Conflict, ConnectionLost, NotSent, Unreachable, Unauthenticated)
@@ -254,7 +255,7 @@ def is_transient(state: PreflightState, error: ReplacementError) -> bool:
 
 
 async def run_check(state: PreflightState, *parts: PreflightCheck, fatal: bool = False) -> None:
-    """Run the checks in turn; an error in one is a refusal, and the others still run, unless it is `fatal`."""
+    """Run the checks in order. An error in a check becomes a refusal; the later checks still run, unless `fatal`."""
     for part in parts:
         name = part.__name__.strip("_").replace("_", " ")
         try:

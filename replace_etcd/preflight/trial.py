@@ -1,8 +1,8 @@
-"""Preflight: the trial of the utility Pod's image and of the failed member's volume.
+"""Preflight: tests the utility Pod's image and the failed member's volume in a short-lived trial Pod.
 
-A dry run creates no Pod, so it lists the volume only if the failed container runs. A start uses the trial Pod if a
-person is to approve the plan, or if the image is not the vendor's. In every case the utility Pod's step makes the same
-checks while a rollback is possible, so a trial without a result refuses nothing.
+A dry run creates no Pod, so it lists the volume only if the failed container is running. A real run creates the trial
+Pod if a person has to approve the plan, or if the image is not the vendor's. The step that creates the utility Pod
+always repeats these checks while a rollback is possible, so an inconclusive trial is no reason to refuse.
 """
 
 from dataclasses import replace
@@ -44,13 +44,13 @@ FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 
 
 async def delete_left_over_trial(state: PreflightState) -> None:
-    """Delete the trial Pod of an earlier attempt, which later checks would take for a stranger on the volume."""
+    """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume."""
     if not state.request.dry_run:
         await trial_pod.delete_left_over(state.tools.cluster, state.tools.settings, state.namespace)
 
 
 async def try_image_and_volume(state: PreflightState, target: ReplacementTarget) -> None:
-    """Try as much as the request allows."""
+    """Check the utility image and the files on the volume, in a trial Pod if the request allows one."""
     request = state.request
     _check_place_of_old_data(state, target)
     tries_image = target.utility_image and not (state.record or target.is_removed)
@@ -61,9 +61,8 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
         look_for_image(state, target)
     if request.dry_run and (contents := await _contents_in_failed_container(state)):
         state.findings.checks.append(check_files(target, contents))
-        if (
-            not target.log_path
-        ):  # the container's paths are not those of the pins, so the log was not measured
+        # A separate log directory was not measured: the container's paths differ from the target's.
+        if not target.log_path:
             state.findings.checks.append(check_room(target, contents))
     if not target.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
         who = "a start" if request.dry_run else "the utility Pod"
@@ -75,7 +74,7 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
 
 
 def _check_place_of_old_data(state: PreflightState, target: ReplacementTarget) -> None:
-    """The entrypoint of an image that adds its own member may take any file for a member's data."""
+    """Refuse to keep old data inside the data directory if the image's entrypoint could mistake it for member data."""
     by_entrypoint = not (target.joining.workflow_adds_member or state.etcd_container.get("command"))
     if target.keeps_old_data and by_entrypoint and target.data_path == "." and not target.is_removed:
         evidence = (
@@ -119,7 +118,7 @@ async def _missing_tools(state: PreflightState, pod: Object) -> list[str]:
 
 
 async def _contents_in_failed_container(state: PreflightState) -> VolumeContents | None:
-    """Return None if the container does not run, or lacks the tools, as etcd's own images do."""
+    """List the data directory in the failed container; None if that is not running, or has no shell tools."""
     pod = state.as_started(state.replica)
     if not state.node_ready or not container_runs(pod, state.container):
         return None
@@ -135,11 +134,11 @@ async def _contents_in_failed_container(state: PreflightState) -> VolumeContents
 
 
 async def name_files_of_full_volume(state: PreflightState) -> None:
-    """Add to the refusal of a full volume which files fill it."""
+    """After a refusal because the volume is full, report which files fill the volume."""
     try:
         contents = await _contents_of_full_volume(state)
     except ReplacementError as error:
-        state.findings.warn(FILES, f"they could not be listed: {error}")
+        state.findings.warn(FILES, f"the files could not be listed: {error}")
         return
     if contents is None:
         why = (
@@ -160,7 +159,7 @@ async def name_files_of_full_volume(state: PreflightState) -> None:
 async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | None:
     if state.request.dry_run:
         return await _contents_in_failed_container(state)
-    # The refusal may have ended the checks before they found volume and node; their verdicts are not needed.
+    # The refusal may have ended the preflight before it found the volume and the node: find them without reporting.
     unreported = replace(state, findings=Findings())
     if not unreported.node:
         await run_checks(unreported, check_node)

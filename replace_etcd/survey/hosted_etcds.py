@@ -1,4 +1,4 @@
-"""The etcd StatefulSets that the worker's identity may see, each with what speaks against a replacement in general."""
+"""Lists the etcd StatefulSets that the worker may read, each with any reason why its members cannot be replaced."""
 
 import asyncio
 from collections.abc import Collection
@@ -20,7 +20,7 @@ GRANT = "grant the worker list of statefulsets"
 
 @dataclass
 class Seen:
-    """What was found, and which namespaces could be read in part or not at all."""
+    """The StatefulSets found, and the namespaces where only the configured StatefulSet, or none, could be read."""
 
     stateful_sets: list[Object] = field(default_factory=list)
     only_one: list[str] = field(default_factory=list)
@@ -30,9 +30,9 @@ class Seen:
 async def find_etcds(
     tools: Toolbox, namespace: str | None
 ) -> tuple[list[tuple[HostedEtcd, Object]], list[str]]:
-    """Return each etcd with its StatefulSet, and what could not be read.
+    """Return each etcd with its StatefulSet, and messages about what the worker has no permission to read.
 
-    They are listed everywhere, in the namespaces of the settings, or in one; as far as the rights go.
+    Without `namespace`, the whole cluster is searched, or the namespaces in the settings if that is forbidden.
     """
     stateful_sets, not_seen = await _stateful_sets(tools, namespace)
     found = [
@@ -44,7 +44,7 @@ async def find_etcds(
 
 
 async def with_options(tools: Toolbox, etcd: HostedEtcd, stateful_set: Object) -> HostedEtcd:
-    """Read the etcd again with the ConfigMaps from which it takes options, if there are any."""
+    """Return the etcd's description including the options from its ConfigMaps, if it has any."""
     spec = stateful_set["spec"]["template"]["spec"]
     if not names_in(spec, etcd.container):
         return etcd
@@ -71,7 +71,7 @@ async def _list(tools: Toolbox, namespace: str | None) -> list[Object]:
 
 
 async def _in_namespaces(tools: Toolbox, namespaces: list[str]) -> tuple[list[Object], list[str]]:
-    """Where they may not be listed, read the one that the settings name: the worker needs that right anyway."""
+    """List the StatefulSets in each namespace. If listing is forbidden, get the StatefulSet named in the settings."""
     name, seen, at_once = tools.settings.stateful_set, Seen(), asyncio.Semaphore(NAMESPACES_AT_ONCE)
 
     async def read(namespace: str) -> None:
@@ -95,13 +95,13 @@ async def _in_namespaces(tools: Toolbox, namespaces: list[str]) -> tuple[list[Ob
 
 
 def some_of(namespaces: Collection[str]) -> str:
-    """Return their names, of many only the first ones."""
+    """Return the namespaces as a comma-separated text, abbreviated if there are many."""
     first, others = sorted(namespaces)[:NAMED], len(namespaces) - NAMED
     return ", ".join(first) + (f" and {others} more" if others > 0 else "")
 
 
 def judged(etcd: HostedEtcd, stateful_set: Object) -> HostedEtcd:
-    """Add what the preflight would refuse in any case."""
+    """Return the etcd with `why_not` set if a script in its pod changes members, which the preflight always refuses."""
     return etcd.model_copy(update={"why_not": etcd.why_not or _changes_members(etcd, stateful_set)})
 
 

@@ -1,4 +1,4 @@
-"""Markdown for a workflow's page in the Web UI, and sentences for its errors; no I/O."""
+"""Renders the Markdown for a workflow's page in the Temporal Web UI, and its questions and errors. No I/O."""
 
 import re
 from functools import lru_cache
@@ -28,7 +28,7 @@ _MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
 
 
 def details(workflow_id: str, request: ReplacementRequest, plan: Plan | None, progress: Progress) -> str:
-    """The page of a replacement: the diagnosis, the question to people, the steps, and the plan."""
+    """Render the page of a replacement: the diagnosis, any pending question, the steps, and the plan."""
     target = plan.target if plan else None
     replica = target.replica if target else request.failed_replica or "the failed replica"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
@@ -47,9 +47,9 @@ def details(workflow_id: str, request: ReplacementRequest, plan: Plan | None, pr
 
 @lru_cache(maxsize=1024)  # the page has the same texts after each step
 def _as_code(text: str) -> str:
-    """Format flags, objects and URLs as code, and escape the rest: a message may quote a log.
+    """Format flags, objects and URLs as Markdown code, and escape the rest, because a message may quote a log.
 
-    Outside of code the Web UI changes `--` and quotes, and makes links.
+    Outside of code, the Web UI replaces `--` and quotes with typographic characters, and turns URLs into links.
     """
     text, parts, start = printable(one_line(text)), [], 0
     for found in _CODE.finditer(text):
@@ -59,7 +59,7 @@ def _as_code(text: str) -> str:
 
 
 def _block(lines: list[str]) -> list[str]:
-    """A code block, whose fence no line can close."""
+    """Render a code block whose fence is longer than any run of backticks in the lines."""
     longest = max((len(run) for line in lines for run in re.findall("`+", line)), default=0)
     fence = "`" * max(3, longest + 1)
     return [fence, *map(printable, lines), fence]
@@ -74,7 +74,7 @@ def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
 
 
 def _question(workflow_id: str, progress: Progress) -> list[str]:
-    """The question, and the commands for each choice."""
+    """Render the pending question, and the commands for each possible answer."""
     waits = WAITS.get(progress.waiting_for or "", f"Waits for {progress.waiting_for}")
     lines = [f"**{waits}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
     if progress.reason:
@@ -89,7 +89,7 @@ def _question(workflow_id: str, progress: Progress) -> list[str]:
 
 
 def _checklist(progress: Progress) -> list[str]:
-    """With characters as boxes, because the Web UI does not render `[x]`."""
+    """Render the steps as a list with Unicode check marks, because the Web UI does not render `[x]`."""
     lines = ["#### Steps", ""]
     for step in progress.steps:
         tries = f" ({step.attempts} attempts)" if step.attempts > 1 else ""
@@ -114,12 +114,12 @@ def _plan(plan: Plan, replica: str) -> list[str]:
 
 
 def diagnosis_details(checks: list[Check]) -> str:
-    """The page of a diagnosis."""
+    """Render the page of a `doctor` run: the table of its checks."""
     return "\n".join(_verdicts(checks))
 
 
 def _verdicts(checks: list[Check]) -> list[str]:
-    """A table, the worst first, and below it each way out that has commands."""
+    """Render the checks as a table, refusals first, followed by each remedy that has commands."""
     lines, below = ["| verdict | check | evidence |", "|---|---|---|"], []
     for check in sorted(checks, key=lambda check: WORST_FIRST.index(check.verdict)):
         way_out = way_out_of(check)
@@ -138,7 +138,7 @@ def _verdicts(checks: list[Check]) -> list[str]:
 
 
 def restored_details(records: list[Restored], steps: list[Step], current: str | None) -> str:
-    """The page of a search for interrupted replacements: every record, and what is done about it."""
+    """Render the janitor's page: every record of a replacement that it found, and what it does about each."""
     if not records:
         return "There is no record of a replacement."
     lines = ["| user cluster | replica | phase | verdict | |", "|---|---|---|---|---|"]
@@ -156,32 +156,32 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
 
 
 def refusal(plan: Plan) -> str:
-    """The error of a refused replacement: every failed check with its way out."""
+    """Return the error message of a refused replacement: every refusing check with its remedy."""
     refusals = [f"{check.name}: {check.evidence} ({check.way_out})" for check in plan.refusals]
     return f"refused by the preflight: {'; '.join(refusals)}"
 
 
 def held(why: str, refusals: list[Check], stays: str) -> str:
-    """The question if a replacement is on hold: what happened, the way out, and what stays.
+    """Return the question of a replacement on hold: what happened, the remedy, and the state that remains meanwhile.
 
-    Each thought and each command has a line.
+    Each statement and each command is on its own line.
     """
-    thoughts = [why, "when that is repaired, resolve retry"]
+    statements = [why, "when that is repaired, resolve retry"]
     if refusals:
-        thoughts = [text for check in refusals for text in (check.evidence, _while_held(check.way_out))]
-    return "\n".join([*(line for text in thoughts for line in lines_of(text)), f"meanwhile {stays}"])
+        statements = [text for check in refusals for text in (check.evidence, _while_held(check.way_out))]
+    return "\n".join([*(line for text in statements for line in lines_of(text)), f"meanwhile {stays}"])
 
 
 def _while_held(way_out: str) -> str:
-    """No other replacement can start before this one has ended."""
-    new_volume = "start again with --new-volume"  # a run keeps its request
+    """Adapt a remedy to a hold: no new replacement can start until the held replacement has ended."""
+    new_volume = "start again with --new-volume"  # the request of a running workflow cannot change
     return way_out.replace("then start again", "then resolve retry").replace(
         new_volume, f"resolve abandon and {new_volume}"
     )
 
 
 def dead_node(target: ReplacementTarget) -> str:
-    """The question if the node of the failed member is not Ready."""
+    """Return the question to the operator when the failed member's node is not Ready, or was deleted."""
     lease = target.node_lease or "unknown"
     state = f"is not Ready (last renewal of its lease: {lease})"
     if target.node_is_deleted:
@@ -204,7 +204,7 @@ def dead_node(target: ReplacementTarget) -> str:
 
 
 def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str:
-    """The state that an unfinished replacement leaves; `removed`: the survivors have confirmed the removal."""
+    """Describe the state that an unfinished replacement leaves. `removed` means the survivors confirmed the removal."""
     if phase in REJOINED:
         member, edit = "the new member is a voter", "; the StatefulSet stays as it is now"
     elif not removed:
@@ -223,7 +223,7 @@ def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str
 
 
 def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementRequest) -> str:
-    """Each invalid field with the reason, and the names of all fields."""
+    """Return the error message for invalid input: each invalid field with the reason, and the names of all fields."""
     problems = []
     for problem in error.errors(include_url=False, include_context=False):
         field = ".".join(str(part) for part in problem["loc"]) or "the input"

@@ -1,4 +1,7 @@
-"""The edit of the StatefulSet, made and undone: the flag `--initial-cluster-state` and the update strategy."""
+"""Reads the etcd StatefulSet and its pods, and builds the patches that restore its flag and its update strategy.
+
+"The flag" is etcd's `--initial-cluster-state`, which a replacement sets to `existing` in the pod template.
+"""
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
@@ -13,21 +16,21 @@ from replace_etcd.toolbox import Toolbox
 
 
 def stateful_set_name(target: ReplacementTarget) -> str:
-    """Return the name of the StatefulSet in the plan: its pods are called NAME-ORDINAL.
+    """Return the name of the target's StatefulSet, derived from the pod name NAME-ORDINAL.
 
-    The settings may have another name by now, and records of earlier releases have the pod's only.
+    The name in the settings may have changed since the plan, and records of earlier releases have only the pod name.
     """
     return target.replica.rpartition("-")[0]
 
 
 async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> Object:
-    """Read the StatefulSet; `PreconditionFailed` if it is not the one of the plan."""
+    """Read the target's StatefulSet; raise `PreconditionFailed` if it was deleted or re-created."""
     name = stateful_set_name(target)
     return must_be_pinned(await tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target)
 
 
 def must_be_pinned(found: Object | None, target: ReplacementTarget) -> Object:
-    """Return the StatefulSet; `PreconditionFailed` if it is not the one of the plan."""
+    """Return the StatefulSet if it has the target's UID; otherwise raise `PreconditionFailed`."""
     if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         raise PreconditionFailed(
             f"the StatefulSet of {target.user_cluster} was deleted or re-created since the plan was made"
@@ -36,17 +39,17 @@ def must_be_pinned(found: Object | None, target: ReplacementTarget) -> Object:
 
 
 def strategy_meanwhile(target: ReplacementTarget) -> Object:
-    """Return the update strategy during the replacement: `OnDelete`, unless a controller would undo the edit."""
+    """Return the update strategy during the replacement: `OnDelete`, unless a controller would revert the edit."""
     return target.edit_policy.update_strategy(target.update_strategy)
 
 
 def on_delete_stays(pods: list[str]) -> str:
-    """Say that the update strategy is not restored."""
+    """Return the message that the update strategy is not restored, because that would restart these pods."""
     return f"updateStrategy stays OnDelete, because a rollout would restart {', '.join(pods)}"
 
 
 def way_to_roll_out(target: ReplacementTarget) -> WayOut:
-    """Return how to restore the strategy. That restarts pods, so it is only for a cluster that is whole again."""
+    """Return the remedy that restores the update strategy. It restarts pods, so every member must be healthy first."""
     return WayOut(
         sentence="once every member is healthy, and not before, continue the rollout",
         commands=[
@@ -58,21 +61,24 @@ def way_to_roll_out(target: ReplacementTarget) -> WayOut:
 
 
 def flag_back(found: Object, target: ReplacementTarget) -> Patch:
-    """Return the patch that restores the flag, if it is still ours; with `OnDelete`, no pod is restarted for it."""
+    """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value."""
     if flag_of(found, target) == target.flag.existing != target.flag.original:
         return [replaced(target.flag.path, target.flag.original), replaced("/spec/updateStrategy", ON_DELETE)]
     return []
 
 
 def strategy_back(found: Object, target: ReplacementTarget) -> Patch:
-    """Return the patch that restores the strategy, if it is still ours."""
+    """Return the patch that restores the update strategy; empty unless the strategy is still our `OnDelete`."""
     if found["spec"]["updateStrategy"] == ON_DELETE != target.update_strategy:
         return [replaced("/spec/updateStrategy", target.update_strategy)]
     return []
 
 
 async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
-    """Check that our edit is still there and nobody else edits: before the removal, the run rolls back otherwise."""
+    """Raise `PreconditionFailed` if our edit of the StatefulSet was reverted, or somebody changed the pod template.
+
+    Before the member is removed, that error rolls the replacement back.
+    """
     found = await read_stateful_set(tools, target)
     strategy = found["spec"]["updateStrategy"]
     if flag_of(found, target) != target.flag.existing or strategy != strategy_meanwhile(target):
@@ -87,7 +93,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
 
 
 async def pods_of(tools: Toolbox, stateful_set: Object) -> list[Object]:
-    """Return the pods that the StatefulSet owns, by name."""
+    """Read the pods that the StatefulSet owns, sorted by name."""
     labels = stateful_set["spec"]["selector"].get("matchLabels") or {}
     pods = await tools.cluster.find(
         POD, stateful_set["metadata"]["namespace"], labels=",".join(f"{k}={v}" for k, v in labels.items())
@@ -96,7 +102,7 @@ async def pods_of(tools: Toolbox, stateful_set: Object) -> list[Object]:
 
 
 def owned_pods(pods: list[Object], stateful_set: Object) -> list[Object]:
-    """Return those of the pods that the StatefulSet owns, by name."""
+    """Return those of the pods that the StatefulSet owns, sorted by name."""
     uid = stateful_set["metadata"]["uid"]
     owned = [p for p in pods if any(o["uid"] == uid for o in p["metadata"].get("ownerReferences") or [])]
     return sorted(owned, key=lambda pod: str(pod["metadata"]["name"]))
@@ -108,12 +114,12 @@ def revision_of(pod: Object) -> str | None:
 
 
 def has_other_revision(pod: Object, stateful_set: Object) -> bool:
-    """Whether a pod has another revision than the template; equal templates share a ControllerRevision."""
+    """Whether the pod's revision differs from the template's. Equal templates share one ControllerRevision."""
     return bool(revision_of(pod) != stateful_set["status"].get("updateRevision"))
 
 
 def partition_of(strategy: Object) -> int:
-    """Return the ordinal below which a rollout leaves pods alone; 0 without one."""
+    """Return the ordinal below which a rollout does not update pods; 0 if the strategy has no partition."""
     return int((strategy.get("rollingUpdate") or {}).get("partition") or 0)
 
 
@@ -123,26 +129,27 @@ def ordinal_of(pod: str) -> int:
 
 
 def is_below(pod: str, strategy: Object) -> bool:
-    """Whether the strategy's partition keeps a rollout away from the pod."""
+    """Whether the pod's ordinal is below the strategy's partition, so that a rollout does not restart the pod."""
     return ordinal_of(pod) < partition_of(strategy)
 
 
 def would_restart(pod: Object, stateful_set: Object, strategy: Object) -> bool:
-    """Whether the controller would restart the pod under this strategy."""
+    """Whether the StatefulSet controller would restart the pod under this update strategy."""
     is_reached = strategy != ON_DELETE and not is_below(pod["metadata"]["name"], strategy)
     return is_reached and has_other_revision(pod, stateful_set)
 
 
 def flag_of(stateful_set: Object, target: ReplacementTarget) -> str | None:
-    """Return the flag's text in the template."""
+    """Return the text at the place of `--initial-cluster-state` in the pod template."""
     value: str | None = read_pointer(stateful_set, target.flag.path)
     return value
 
 
 def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
-    """Return the flag's text in a pod, where an admission webhook may have added containers and variables.
+    """Return the text of `--initial-cluster-state` in a pod.
 
-    A survivor of an older template may have any other text, or none: it counts as not edited.
+    The container is found by name, because an admission webhook may have added containers and variables. A survivor
+    from an older template may have any other text, or none; it counts as having the original flag.
     """
     if not target.joining.edits_flag:
         return target.flag.original

@@ -1,6 +1,6 @@
-"""Reads a StatefulSet, and returns one model of the etcd in it; pure.
+"""Derives a description of the etcd in a StatefulSet (`HostedEtcd`) from its manifest. No I/O.
 
-Everything comes from the manifest: no name of a StatefulSet, container or path is assumed.
+No name of a StatefulSet, container or path is assumed.
 """
 
 import posixpath
@@ -37,9 +37,9 @@ _FLAG = re.compile(r"(?:^|\s)--?(?:name|data-dir|cert-file|(?:initial|listen|adv
 
 
 def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> HostedEtcd | None:
-    """Return the etcd of a StatefulSet; None if none of its containers runs one.
+    """Describe the etcd that a StatefulSet runs; None if none of its containers runs etcd.
 
-    Without the ConfigMaps that it names, what they say of it is not known.
+    Options that come from ConfigMaps are known only if `config_maps` is given.
     """
     in_template = _etcd_container(stateful_set["spec"]["template"]["spec"]["containers"])
     if in_template is None:
@@ -70,15 +70,18 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         join_method=shape.join_method,
         own_way=shape.own_way,
         is_reconciled=shape.is_reconciled,
-        why_not=_others_replace_it(shape)
+        why_not=_why_managed_by_others(shape)
         or too_few(replicas)
-        or _no_flag(as_written, in_template["name"], shape, config_maps)
+        or _why_flag_is_missing(as_written, in_template["name"], shape, config_maps)
         or no_data,
     )
 
 
 def _without_adding(shape: KnownShape) -> KnownShape:
-    """Return the shape whose image does not add members: replace-etcd does, unless a controller would undo its edit."""
+    """Adjust a product whose image is configured not to add members.
+
+    replace-etcd then adds the member, unless a controller would revert the edit of the template.
+    """
     if shape.is_reconciled:
         own_way = (
             "turn its launcher on, or replace the member by hand: its controller undoes edits of the template"
@@ -94,9 +97,9 @@ def _as_started(stateful_set: Object, container: str, config_maps: ConfigMaps) -
 
 
 def _etcd_container(containers: list[Object]) -> Object | None:
-    """Return the container with flags that only etcd has, else the one whose program or whose name is etcd.
+    """Return the container with flags that only etcd has; otherwise the container whose program or name is etcd.
 
-    The name comes last: an image's own entrypoint or a launcher may start etcd with flags that the template lacks.
+    The name is the last resort, for an entrypoint or a launcher that starts etcd with flags that the template lacks.
     """
     signs: list[Callable[[Object], bool]] = [
         lambda one: any(option(one, name) for name in ONLY_ETCD_HAS),
@@ -107,7 +110,11 @@ def _etcd_container(containers: list[Object]) -> Object | None:
 
 
 def container_name(stateful_set: Object, preferred: str) -> str:
-    """Return the preferred container if there is one, else the one with the flag, else the one that runs etcd."""
+    """Return the name of the etcd container.
+
+    That is `preferred` if it exists, otherwise the container with `--initial-cluster-state`, otherwise the container
+    that runs etcd.
+    """
     spec = stateful_set["spec"]["template"]["spec"]
     try:
         return etcd_container(spec, preferred)
@@ -119,7 +126,7 @@ def container_name(stateful_set: Object, preferred: str) -> str:
 
 
 def is_of_runbook(stateful_set: Object, usual_name: str) -> bool:
-    """Whether the vendor's runbook is about it: also where the settings name it, and it is no other known product's."""
+    """Whether the vendor's runbook applies: the StatefulSet is kubeception's, or an unknown one called `usual_name`."""
     etcd = read_etcd(stateful_set) if stateful_set else None
     if etcd is None or not etcd.recognised_as:
         return not stateful_set or bool(stateful_set["metadata"]["name"] == usual_name)
@@ -127,7 +134,7 @@ def is_of_runbook(stateful_set: Object, usual_name: str) -> bool:
 
 
 def is_etcd_pod(pod: Object, name: str) -> bool:
-    """Whether the pod is a member: of a StatefulSet with this name, or of another one that runs etcd."""
+    """Whether the pod belongs to a StatefulSet with this name, or to any other StatefulSet that runs etcd."""
     if re.fullmatch(rf"{re.escape(name)}-\d+", pod["metadata"]["name"]):
         return True
     owners = pod["metadata"].get("ownerReferences") or []
@@ -170,7 +177,7 @@ def _certificates(container: Object, namespace: str, prefix: str) -> Certificate
 
 
 def _peer_urls(container: Object, namespace: str, name: str) -> list[str]:
-    """Return what a member advertises; without that flag, what the initial cluster says of the first one."""
+    """Return the advertised peer URLs; without that flag, derive them from pod 0's entry in `--initial-cluster`."""
     if own := _listed(container, namespace, "initial-advertise-peer-urls"):
         return own
     first = f"{name}-0"
@@ -183,7 +190,7 @@ def _host(url: str) -> str:
 
 
 def _data(stateful_set: Object, container: Object) -> tuple[DataDirectory | None, str]:
-    """Return where the data is, or the reason why it is not known to be on a claim."""
+    """Return etcd's data directory, or else the reason why it was not found on a PersistentVolumeClaim."""
     templates = [each["metadata"]["name"] for each in stateful_set["spec"].get("volumeClaimTemplates") or []]
     pod, why = _pod(stateful_set, templates), "the data is on no claim of the StatefulSet"
     namespace = stateful_set["metadata"]["namespace"]
@@ -207,7 +214,7 @@ def _data(stateful_set: Object, container: Object) -> tuple[DataDirectory | None
 
 
 def _pod(stateful_set: Object, claim_templates: list[str]) -> Object:
-    """Return a pod as the StatefulSet's controller makes it: with a volume for each claim template."""
+    """Return a pod as the StatefulSet controller would create it, with a volume for each claim template."""
     spec = stateful_set["spec"]["template"]["spec"]
     claims = [
         {"name": name, "persistentVolumeClaim": {"claimName": f"{name}-{POD}"}} for name in claim_templates
@@ -217,19 +224,21 @@ def _pod(stateful_set: Object, claim_templates: list[str]) -> Object:
     return {"metadata": metadata, "spec": {**spec, "volumes": [*claims, *others]}}
 
 
-def _others_replace_it(shape: KnownShape) -> str:
+def _why_managed_by_others(shape: KnownShape) -> str:
     return f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
 
 
 def too_few(replicas: int) -> str:
-    """Return why no member of so few can be replaced; empty if one can."""
+    """Return why a cluster with this number of replicas is too small for a replacement; empty if it is large enough."""
     if replicas >= FEWEST:
         return ""
     members = "member" if replicas == 1 else "members"
     return f"it has {replicas} {members}: without the failed one, no majority is left to add another"
 
 
-def _no_flag(stateful_set: Object, container: str, shape: KnownShape, config_maps: ConfigMaps) -> str:
+def _why_flag_is_missing(
+    stateful_set: Object, container: str, shape: KnownShape, config_maps: ConfigMaps
+) -> str:
     if shape.join_method is JoinMethod.IMAGE:
         return ""
     try:

@@ -1,20 +1,20 @@
-"""The products that are known to run etcd in a StatefulSet, by what their manifests have and no other's; pure.
+"""The products known to run etcd in a StatefulSet, each recognised by a unique feature of its manifest. No I/O.
 
-Only this module knows their names, and the commands that start a lab of such a shape. It decides whose members
-replace-etcd must leave alone, because something else would replace them at the same time, and whose new members add
-themselves.
+Only this module, and the commands that start a lab, name these products. The product determines whether replace-etcd
+must refuse, because something else would replace the member at the same time, and whether the image adds the new
+member.
 
-Three images add a new member by themselves. A replacement leaves that to them where the template shows that they will:
+Three images add a new member by themselves. A replacement leaves that to the image if the template enables it:
 
-- bitnami/etcd: its entrypoint adds a pod without data, but takes the cluster for new while a listed member does not
-  answer. Its charts before 2025 set ETCD_INITIAL_CLUSTER_STATE, and with `new` the entrypoint adds nobody.
-- k0smotron: an init container adds a pod without data, after it has removed the member of its name. Its controller
-  applies an empty updateStrategy.
-- Kubermatic: the launcher that starts etcd adds a pod that is not listed, and empties its directory before. Every 30 s
-  the leader's launcher also removes dead members, but only those whose pod is beyond the replicas.
+- bitnami/etcd: the entrypoint adds a pod that has no data, but treats the cluster as new while a listed member does not
+  answer. Charts before 2025 set ETCD_INITIAL_CLUSTER_STATE, and with `new` the entrypoint adds no member.
+- k0smotron: an init container adds a pod that has no data, after removing the member with the pod's name. The
+  controller applies an empty updateStrategy.
+- Kubermatic: the launcher that starts etcd empties the directory of a pod that is not listed, and adds the pod. Every
+  30 s the leader's launcher also removes dead members, but only if their ordinal is beyond the replica count.
 
-None acts for another pod of the StatefulSet. So there is no race if the old member is removed, and its directory
-emptied, while the pod has no node. Only then the pod may start.
+None of these images acts on behalf of another pod. So there is no race if the old member is removed, and its directory
+emptied, while the pod is unscheduled. Only then may the pod start.
 """
 
 import re
@@ -30,22 +30,22 @@ BITNAMI = "bitnami/etcd"
 SCRIPTS = "/opt/bitnami/scripts"
 ENTRYPOINT = (f"{SCRIPTS}/libetcd.sh", f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/healthcheck.sh")
 ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
-"""A log line of Milvus' build of these scripts, the only one that starts a member which somebody else has added."""
+"""A log line of Milvus' build of the bitnami scripts, the only build that starts a member added by somebody else."""
 LONGEST = 80
 
 
 @dataclass(frozen=True)
 class KnownShape:
-    """A product, the signs of it, of which one is enough, and how it replaces a member."""
+    """A product that deploys etcd, how it replaces members, and the signs that identify it (any one is enough)."""
 
     name: str
     join_method: JoinMethod = JoinMethod.ADDED
     own_way: str = ""
-    """How its members are replaced without replace-etcd, which then leaves them alone."""
+    """The product's own procedure for replacing a member. If set, replace-etcd refuses the replacement."""
     is_reconciled: bool = False
-    """Whether its controller writes StatefulSet and PodDisruptionBudget again within seconds, whoever changes them."""
+    """Whether the product's controller reverts any change of StatefulSet or PodDisruptionBudget within seconds."""
     data_directory: str = ""
-    """Where its command has the data, which no flag in the template says."""
+    """The data directory that the product's launcher uses, if no flag in the template names it."""
     owner: str = ""
     """API group of the object that owns the StatefulSet."""
     label: tuple[str, str] = ("", "")
@@ -113,7 +113,7 @@ SHAPES = (
 
 
 def recognise(stateful_set: Object, container: Object) -> tuple[KnownShape, list[str]]:
-    """Return the first shape of which there is a sign, with all signs; one without a name if there is none."""
+    """Return the first product that matches, with all its matching signs; a nameless shape if no product matches."""
     for shape in SHAPES:
         if signs := list(_signs(shape, stateful_set, container)):
             return shape, signs
@@ -133,7 +133,7 @@ def why_not_adding(stateful_set: Object, container: Object) -> str:
 
 
 def expects_entrypoint(stateful_set: Object, container: Object) -> bool:
-    """Whether the template is written for the scripts in `ENTRYPOINT`, and lets them run."""
+    """Whether the template is written for the bitnami entrypoint scripts, and does not override the entrypoint."""
     return recognise(stateful_set, container)[0].name == BITNAMI and _keeps_entrypoint(container)
 
 
@@ -153,7 +153,7 @@ def _why_bitnami_does_not_add(container: Object) -> str:
 
 
 def data_directory(container: Object) -> str | None:
-    """Return the data directory of etcd's container: its flag, or where the command of a known product has it."""
+    """Return the etcd container's data directory: from `--data-dir`, or the fixed path of a known launcher."""
     launchers = [shape for shape in SHAPES if shape.data_directory and _command(shape, container)]
     return option(container, "data-dir") or next((shape.data_directory for shape in launchers), None)
 

@@ -1,7 +1,8 @@
-"""Preflight: whether etcd will accept the new member, and the new member the cluster; pure.
+"""Preflight: checks that etcd will accept the new member, and that the new member can join the cluster. No I/O.
 
-etcd refuses `member add` for a second learner, for too few started or connected members, and without root's identity:
-the checks of the survivors cover these. Here is what follows from the member list and from the template's options.
+etcd refuses `member add` if a learner exists, if too few members are started or connected, or without root's
+credentials; the checks of the survivors cover those cases. This module checks what follows from the member list and
+from the etcd options in the pod template.
 """
 
 import re
@@ -18,7 +19,7 @@ _MINOR = re.compile(r"(?:^|:)v?3\.(\d+)\.\d+[^/]*$")
 
 
 def check_member_names(state: PreflightState) -> None:
-    """Name the members that share a name: etcd allows that, but a replacement tells by name that a member is gone."""
+    """Report members that share a name. etcd allows that, but a replacement checks by name that a member is gone."""
     by_name: dict[str, list[Member]] = defaultdict(list)
     for member in state.members:
         by_name[member.name].append(member)
@@ -32,27 +33,34 @@ def check_member_names(state: PreflightState) -> None:
             f"{each.id or 'the new member'} at {', '.join(each.peer_urls)}" for each in members
         )
         evidence = f"the member list has the name {name} twice: {listed}"
-        cure = "once every member is healthy, restart the pod that has the wrong name with its own --name"
+        remedy = "once every member is healthy, restart the pod that has the wrong name with its own --name"
         if name == own.name:
             way_out = (
-                f"replace member {own.id or 'of ' + state.replica} by hand, by its id and peer URL; {cure}"
+                f"replace member {own.id or 'of ' + state.replica} by hand, by its id and peer URL; {remedy}"
             )
             state.findings.refuse("member names", evidence, way_out)
         else:
-            state.findings.warn("member names", evidence, cure)
+            state.findings.warn("member names", evidence, remedy)
 
 
 async def check_joining(state: PreflightState) -> None:
     """Check the names, the peer URLs, and the options and the version with which the new member starts."""
     check_member_names(state)
-    if problems := [each for each in (_identity(state), _discovery(state), _version(state)) if each]:
+    if problems := [
+        each
+        for each in (_identity_problem(state), _discovery_problem(state), _version_problem(state))
+        if each
+    ]:
         disproved(state, NAME, "; ".join(problems), EDIT)
     else:
         state.findings.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
 
 
-def _identity(state: PreflightState) -> str:
-    """etcd finds its own member by its `--name` in `--initial-cluster`, and takes the id that has this peer URL."""
+def _identity_problem(state: PreflightState) -> str:
+    """Return the problem with the new member's name or peer URL; empty if there is none.
+
+    etcd looks up its `--name` in `--initial-cluster`, and takes the ID of the member that has this peer URL.
+    """
     name, cluster = _option(state, "name"), _option(state, "initial-cluster")
     entries = [entry.strip().partition("=") for entry in cluster.split(",")] if name and cluster else []
     urls = {url for each, _, url in entries if each == name}
@@ -69,14 +77,17 @@ def _identity(state: PreflightState) -> str:
     return ""
 
 
-def _discovery(state: PreflightState) -> str:
+def _discovery_problem(state: PreflightState) -> str:
     if not state.joining.workflow_adds_member or not _option(state, "discovery"):
         return ""
     return "the template has --discovery, with which etcd joins no existing cluster"
 
 
-def _version(state: PreflightState) -> str:
-    """etcd joins no cluster of a newer minor version. A tag counts if the survivors' tags tell their versions."""
+def _version_problem(state: PreflightState) -> str:
+    """Return a problem if the template's image is an older minor version than the cluster, which etcd cannot join.
+
+    The image tag is trusted only if the survivors' tags match the versions that they report.
+    """
     running = []
     for survivor in state.survivors:
         spec = state.pods[survivor.pod]["spec"]
@@ -99,7 +110,7 @@ def _minor(text: str) -> int | None:
 
 
 def _option(state: PreflightState, name: str) -> str:
-    """Return an option of the new pod; empty if it is not set, or only a script can tell its value."""
+    """Return an etcd option of the new pod; empty if it is not set, or if a script computes its value."""
     container = state.etcd_container
     value = expand(option(container, name) or "", container, state.replica, state.namespace)
     return "" if re.search(r"[$`]", value) else value

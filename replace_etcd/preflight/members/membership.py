@@ -1,4 +1,4 @@
-"""Preflight: whether the member list, the pods and the template's `--initial-cluster` fit together; pure."""
+"""Preflight: checks that the member list, the pods and the template's `--initial-cluster` agree. No I/O."""
 
 from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
@@ -18,34 +18,34 @@ _VARIABLE = "ETCD_INITIAL_CLUSTER"
 
 
 def without_a_pod(failed: list[Member], silent: Iterable[str]) -> list[Member]:
-    """Return the members that do not answer and belong to none of the pods that do not answer."""
+    """Return those of the failed members that belong to none of the unresponsive (`silent`) pods."""
     pods = list(silent)
     return [member for member in failed if not any(belongs_to(member, pod) for pod in pods)]
 
 
 def refuse_members_without_pod(state: PreflightState, members: list[Member]) -> None:
-    """Name each of them, with the command that removes it: it counts for the quorum, and nobody will start it."""
+    """Refuse members without a pod, which count for the quorum but never start; the remedy removes them."""
     kinds = [
         f"{'learner' if each.learner else 'member'} {each.id}"
         f" ({each.name or 'never started'}, {', '.join(each.peer_urls)})"
         for each in members
     ]
     name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
-    evidence = f"{'; '.join(kinds)}: no pod of StatefulSet {name} ({replicas} replicas) is its own"
+    evidence = f"{'; '.join(kinds)}: no pod of StatefulSet {name} ({replicas} replicas) runs this member"
     commands = [command_for_people(state, ["member", "remove", each.id]) for each in members]
     way_out = WayOut(sentence="remove it, then start again", commands=commands)
     state.findings.refuse("every member has a pod", evidence, way_out, fatal=True)
 
 
 def command_for_people(state: PreflightState, arguments: list[str]) -> str:
-    """Return an `etcdctl` command as a person types it, in a pod that answers."""
+    """Return the shell line with which a person runs `etcdctl` in a healthy pod."""
     return EtcdClient(state.tools).by_hand(state, next(iter(state.statuses)), arguments)
 
 
 def peer_urls_by_template(state: PreflightState, name: str) -> list[str]:
-    """Return the peer URLs of a member that is not listed: those that its pod advertises, or that fit the others'.
+    """Return the peer URLs for a member that is not listed; empty if they cannot be derived.
 
-    Empty if nothing tells them.
+    They come from the options in the pod template, or else follow the pattern of the other members' URLs.
     """
     advertised = _value(state, "initial-advertise-peer-urls")
     if advertised and "$" not in advertised:
@@ -61,19 +61,19 @@ def peer_urls_by_template(state: PreflightState, name: str) -> list[str]:
 
 
 def check_initial_cluster(state: PreflightState) -> None:
-    """The new member starts only if `--initial-cluster` names exactly the members that are listed then.
+    """Check that `--initial-cluster` names exactly the members that are listed once the new member is added.
 
-    etcd compares the peer URLs, by their addresses if the texts differ.
+    Otherwise the new member does not start. etcd compares the peer URLs, and resolves them if the texts differ.
     """
     if state.resume is not None and state.resume.step is Phase.RESTORING:
         return
-    name, listed = "--initial-cluster", _listed_then(state)
+    name, listed = "--initial-cluster", _members_after_adding(state)
     given = _initial_cluster(state)
     if not given and not state.joining.workflow_adds_member:
         state.findings.ok(name, "left to the image")
         return
     if not given:
-        evidence = f"container {state.container} has none that can be read, so it was not compared"
+        evidence = f"container {state.container} has no readable --initial-cluster, so it was not compared"
         state.findings.warn(name, evidence, f"check that it is {_as_flag(listed)}")
         return
     wanted, found = {url for _, url in listed}, {url for _, url in given}
@@ -87,7 +87,7 @@ def check_initial_cluster(state: PreflightState) -> None:
 
 
 def _set_initial_cluster(state: PreflightState, value: str) -> WayOut:
-    """Write the value where the option is; a member that has data does not read it."""
+    """Return the remedy that corrects `--initial-cluster` where it is set. Members with data ignore the option."""
     found, spec = state.stateful_set, state.stateful_set["spec"]["template"]["spec"]
     index, old = container_index(spec, state.container), option(state.etcd_container, "initial-cluster") or ""
     in_command_line = [
@@ -112,8 +112,8 @@ def _set_initial_cluster(state: PreflightState, value: str) -> WayOut:
     return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
 
 
-def _listed_then(state: PreflightState) -> list[tuple[str, str]]:
-    """Return name and peer URL of every member that is listed once the new one is added."""
+def _members_after_adding(state: PreflightState) -> list[tuple[str, str]]:
+    """Return the name and peer URL of every member that will be listed once the new member is added."""
     own = state.failed_member
     others = [each for each in state.members if each.id != own.id and not belongs_to(each, state.replica)]
     members = [*others, own.model_copy(update={"name": own.name or state.replica})]

@@ -1,11 +1,11 @@
-"""Preflight of an unfinished replacement: one that was interrupted, or a runbook that a person left half done.
+"""Preflight: finds where to resume an interrupted replacement, or a runbook that a person left half done.
 
-Where the run continues depends on the state that is found. The record adds what the state cannot show: flag, strategy
-and budget as they were before. The run begins with
+The state of the cluster determines where the run continues. The record adds what that state cannot show: the original
+flag, update strategy and PodDisruptionBudget. The run begins with the phase
 
 - `protecting` if the failed member is still listed,
-- `cleaning` if it is removed, and no member has its name or a peer URL of it,
-- `adding` if the new member is listed, but is no started voter,
+- `cleaning` if the failed member is removed, and no member has its name or one of its peer URLs,
+- `adding` if the new member is listed, but is not a started voter,
 - `restoring` if the new member is a started voter.
 """
 
@@ -39,12 +39,12 @@ BY_HAND = (
 
 
 async def check_record(state: PreflightState) -> None:
-    """Check whose record there is, and whether this run may take it over."""
+    """Check whether the record of another replacement exists, and whether this run may take it over."""
     name = state.tools.settings.record
     config_map = await state.tools.cluster.get(CONFIG_MAP, name, state.namespace)
     findings = state.findings
     if config_map is None:
-        findings.ok("no other replacement", "there is no record of one")
+        findings.ok("no other replacement", "no replacement has a record in this namespace")
         return
     record = Record.from_data(config_map["data"])
     status = record.outcome.value if record.outcome else "under way"
@@ -53,7 +53,7 @@ async def check_record(state: PreflightState) -> None:
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
         findings.refuse("no other replacement", evidence, _give_back(state.namespace, name))
-    elif _is_its_own(state, record):
+    elif _is_own_unused_record(state, record):
         findings.ok("no other replacement", "the record belongs to this run")
     elif chain is Chain.CLOSED:
         state.record = record
@@ -87,21 +87,21 @@ def _wait_or_cancel(workflow_id: str) -> WayOut:
     )
 
 
-def _is_its_own(state: PreflightState, record: Record) -> bool:
-    """Whether the record is of this run, and nothing was edited yet.
+def _is_own_unused_record(state: PreflightState, record: Record) -> bool:
+    """Whether this run created the record, and has not edited anything yet.
 
-    After an edit the record is needed even if this run made it, because the original state is only there: the preflight
-    runs again if a removal that was sent proved lost.
+    After an edit, even this run's own record is treated as one to resume, because only the record has the original
+    state. That happens when the preflight runs again after a removal was sent but never applied.
     """
     begun_here = state.run_id == record.run_id == record.first_run_id and not record.previous_run_ids
     return begun_here and record.furthest in BEFORE_THE_EDIT
 
 
 async def _chain(state: PreflightState, record: Record) -> Chain:
-    """Return whether the run that has the record is still open.
+    """Return whether the workflow run that owns the record is still open.
 
-    Temporal lets only one run of a workflow id be open: a record with this workflow's id is this run's own, or that of
-    a run that has ended. A record with an outcome says itself that its run has ended.
+    Temporal allows only one open run per workflow ID, so a record with this workflow's ID belongs to this run or to a
+    closed run. A record with an outcome always belongs to a closed run.
     """
     ours = state.tools.temporal
     here = (record.temporal_cluster_id, record.temporal_namespace) == (ours.cluster_id, ours.namespace)
@@ -111,7 +111,7 @@ async def _chain(state: PreflightState, record: Record) -> Chain:
 
 
 def original_flag(state: PreflightState) -> FlagPlace:
-    """Return the flag as it was before the first edit: from the record, or from the survivors' pods."""
+    """Return `--initial-cluster-state` as it was before any edit, from the record or from the survivors' pods."""
     flag, target = state.flag, _target(state)
     if not state.joining.edits_flag:
         return flag
@@ -129,12 +129,12 @@ def original_flag(state: PreflightState) -> FlagPlace:
 
 
 def is_half_done(state: PreflightState) -> bool:
-    """Whether a replacement was begun: there is a record, or the template has `existing` and the survivors have not."""
+    """Whether a replacement was begun: a record exists, or the template has `existing` and the survivors do not."""
     return state.record is not None or original_flag(state).original != state.flag.original
 
 
 def only_the_flag_differs(state: PreflightState, pod: Object) -> bool:
-    """Whether a pod differs from the template only by flags that a member with data ignores: no rollout of others."""
+    """Whether the pod differs from the template only in initial-cluster flags, which a member with data ignores."""
     template, spec = state.stateful_set["spec"]["template"]["spec"], pod["spec"]
     mine = spec["containers"][container_index(spec, state.container)]
     theirs = template["containers"][container_index(template, state.container)]
@@ -153,7 +153,7 @@ def _without_state(value: object, flag: FlagPlace) -> str:
 
 
 def resume_from_removed(state: PreflightState, silent: list[str]) -> bool:
-    """Resume if there is one member fewer than pods, and one pod that does not answer: its member is removed."""
+    """Resume at `cleaning` if exactly one pod does not answer and its member is removed; return whether that is so."""
     answered = {status.member_id for status in state.statuses.values()}
     others = {member.id for member in state.members}
     if len(silent) != 1 or len(state.members) != state.voters - 1 or others != answered:
@@ -165,11 +165,11 @@ def resume_from_removed(state: PreflightState, silent: list[str]) -> bool:
 
 
 def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
-    """Resume, if the member that does not answer is the failed one, or a new one that has not joined yet."""
+    """Decide where to resume if a listed member does not answer: it is the failed member, or the new member."""
     record = state.record
     if record is not None and record.furthest in AFTER_ADDING and _was_added(failed, record):
         if state.volume_is_lost:
-            why = f"the new member {failed.id} is lost with its node, and is replaced in its turn"
+            why = f"the new member {failed.id} is lost with its node, and is replaced too"
             _resume(state, Phase.PROTECTING, why)
         elif failed.started and not failed.learner:
             _resume(
@@ -180,7 +180,7 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
         else:
             _resume(state, Phase.ADDING, f"the new member {failed.id} was added, but has not joined yet")
     elif not failed.started and (record is None or failed.id != record.member_id):
-        # It has no data yet, so nothing is removed again: only the old directory is in its way.
+        # This member has no data yet, so it need not be removed: only the old data directory has to be emptied.
         state.added_member_id = failed.id
         state.failed_member = _removed_member(state).model_copy(update={"peer_urls": failed.peer_urls})
         kind = "learner" if failed.learner else "member"
@@ -195,24 +195,23 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
 
 
 def _was_added(member: Member, record: Record) -> bool:
-    """Whether this is the new member; its id is unknown where `member add` had no answer."""
+    """Whether this is the new member. The record lacks the new member's ID if `member add` gave no answer."""
     if record.new_member_id is None:
         return member.id != record.member_id
     return member.id == record.new_member_id
 
 
 def _follows_a_removal(record: Record) -> bool:
-    """Whether a member was removed already, so that one which is listed is removed in its turn."""
-    if (
-        record.new_member_id == record.member_id
-    ):  # a worker of an earlier release does not write `follows_earlier_removal`
+    """Whether the record's replacement has already removed a member, so that the next removal is a second one."""
+    # A worker of an earlier release does not write `follows_earlier_removal`.
+    if record.new_member_id == record.member_id:
         return True
     known = record.target is not None and record.target.follows_earlier_removal
     return record.furthest in AFTER_THE_REMOVAL or (record.furthest is Phase.REMOVING and known)
 
 
 def resume_with_all_answering(state: PreflightState) -> bool:
-    """Resume if every pod answers, but the new member is a learner, or flag and budget are not restored."""
+    """Resume if every pod answers, but the new member is a learner or the edits are not restored; else False."""
     learners = [member for member in state.members if member.learner]
     pods = {status.member_id: pod for pod, status in state.statuses.items()}
     record = state.record
@@ -247,7 +246,7 @@ def _resume(state: PreflightState, step: Phase, why: str) -> None:
 
 
 def _removed_member(state: PreflightState) -> Member:
-    """Return the removed member from the record, or as its pod would name it."""
+    """Return the removed member as the record describes it, or else as the options in the pod template do."""
     target = _target(state)
     if target is not None and target.replica == state.replica:
         return Member(

@@ -1,6 +1,6 @@
-"""Preflight: the eviction of the failed pod, what a drain would evict, and other user clusters' pods on the node.
+"""Preflight: checks the eviction of the failed pod, the drain of its node, and other user clusters' etcd pods there.
 
-A dry run of an eviction gives the real answer under the current budgets, and changes nothing.
+A dry run of an eviction returns the real answer under the current PodDisruptionBudgets, and changes nothing.
 """
 
 import asyncio
@@ -24,10 +24,10 @@ ASK_AGAIN_SECONDS = 0.3
 
 
 async def check_eviction(state: PreflightState) -> None:
-    """Check whether the failed pod could be evicted while its budget exists, which may have to stay."""
+    """Check whether the failed pod can be evicted under its PodDisruptionBudget, or else the PDB can be deleted."""
     if not state.edit_policy.evicts_pod:
         evidence = (
-            f"{state.replica} is deleted by its uid: the budget stays, and refuses while a member is down"
+            f"{state.replica} is deleted by UID: the PDB stays, and refuses evictions while a member is down"
         )
         state.findings.ok("eviction under the budget", evidence)
         return
@@ -35,9 +35,9 @@ async def check_eviction(state: PreflightState) -> None:
     eviction = await _dry_run(state, state.namespace, state.replica, pod["metadata"]["uid"])
     kept = state.request.pod_disruption_budget is PdbMode.KEEP
     name = "eviction under the budget"
-    maker = controller_of(state.pdb) if state.pdb else None
+    controller = controller_of(state.pdb) if state.pdb else None
     if eviction.admitted:
-        state.findings.ok(name, "it would be admitted, also with pod_disruption_budget: keep")
+        state.findings.ok(name, "the eviction would be admitted, also with pod_disruption_budget: keep")
     elif eviction.status == TWO_BUDGETS:
         evidence = f"two budgets select the pod: {eviction.reason}"
         state.findings.refuse(name, evidence, "delete one of the budgets")
@@ -49,15 +49,15 @@ async def check_eviction(state: PreflightState) -> None:
         state.findings.refuse(name, eviction.reason, way_out)
     elif kept:
         state.findings.refuse(name, eviction.reason, "use pod_disruption_budget: delete")
-    elif maker:
-        way_out = f"pause {maker}: it would re-create the budget before the eviction"
+    elif controller:
+        way_out = f"pause {controller}: it would re-create the budget before the eviction"
         state.findings.refuse(name, eviction.reason, way_out)
     else:
-        state.findings.ok(name, f"the budget blocks it, and has to be deleted first: {eviction.reason}")
+        state.findings.ok(name, f"the PDB blocks the eviction, and is deleted first: {eviction.reason}")
 
 
 async def check_neighbours(state: PreflightState) -> None:
-    """Name the etcd pods of other user clusters on this node: a failed node breaks one member of many."""
+    """Report the etcd pods of other user clusters on the node, since a failed node breaks a member of each cluster."""
     node, name = state.node["metadata"]["name"], "other user clusters"
     try:
         pods = await pods_on(state.tools, node)
@@ -80,7 +80,7 @@ async def check_neighbours(state: PreflightState) -> None:
     if not any(not_ready):
         state.findings.ok(name, evidence)
     elif state.drains_node and not state.is_removed:
-        state.findings.refuse(name, evidence, f"repair it first, or {REPLICA_ONLY}")
+        state.findings.refuse(name, evidence, f"repair that etcd first, or {REPLICA_ONLY}")
     else:
         way_out = "replace one member at a time: while the node is cordoned, no other pod can start on it"
         state.findings.warn(name, evidence, way_out)
@@ -97,7 +97,7 @@ def _is_etcd(state: PreflightState, pod: Object) -> bool:
 
 
 async def check_drain(state: PreflightState) -> None:
-    """Check what the drain would evict, with a dry run of each eviction."""
+    """Check which pods the drain would evict, with a dry run of each eviction."""
     if not state.drains_node or state.is_removed:
         return
     request = state.request

@@ -1,6 +1,6 @@
-"""Preflight: the PodDisruptionBudget of the etcd pods, found by its selector where its name is not known.
+"""Preflight: finds the PodDisruptionBudget (PDB) of the etcd pods, by name or else by its selector.
 
-A controller may write it again whenever somebody changes it. Then it stays, and has to protect the survivors as it is.
+If a controller reverts every change of the PDB, the PDB is not edited, and must protect the survivors as it is.
 """
 
 from replace_etcd.cluster import PDB, POD, Object
@@ -18,13 +18,12 @@ NAME = "PodDisruptionBudget"
 
 
 async def check_budget(state: PreflightState) -> None:
-    """Find the budget, and tell its limit; without one, a temporary one protects the survivors."""
+    """Find the PodDisruptionBudget and report its limit. If none exists, the replacement creates a temporary PDB."""
     begun = state.record.target if state.record else None
     state.pdb_name = begun.pdb if begun else usual_budget_name(state.stateful_set_name, state.tools.settings)
     state.pdb = await state.tools.cluster.get(PDB, state.pdb_name, state.namespace)
-    if (
-        state.pdb is None and begun is None
-    ):  # an unfinished replacement may have deleted the one that it names
+    # Do not search during an unfinished replacement, which may have deleted the PDB that its record names.
+    if state.pdb is None and begun is None:
         state.pdb = await find_budget(state.tools, state.stateful_set)
     if state.pdb is not None:
         state.pdb_name = state.pdb["metadata"]["name"]
@@ -35,12 +34,12 @@ async def check_budget(state: PreflightState) -> None:
 
 
 async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
-    """Return the only budget that selects the pods of the StatefulSet and no others."""
+    """Return the PDB that selects the StatefulSet's pods and no others; None unless exactly one PDB does."""
     namespace = stateful_set["metadata"]["namespace"]
     try:
         budgets, pods = await gather(tools.cluster.find(PDB, namespace), tools.cluster.find(POD, namespace))
     except Forbidden:
-        return None  # the worker needs no right to list budgets
+        return None  # the permission to list PDBs is optional
     labels = stateful_set["spec"]["template"]["metadata"].get("labels") or {}
     uid = stateful_set["metadata"]["uid"]
     others = [pod for pod in pods if all(owner["uid"] != uid for owner in _owners(pod))]
@@ -53,7 +52,7 @@ async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
 
 
 def _keeps_quorum(budget: Object | None, voters: int) -> bool:
-    """Whether it refuses every eviction after which fewer pods than a quorum would be Ready."""
+    """Whether the PDB refuses every eviction that would leave fewer Ready pods than a quorum."""
     if budget is None or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow":
         return False
     status = budget.get("status") or {}
@@ -62,19 +61,19 @@ def _keeps_quorum(budget: Object | None, voters: int) -> bool:
 
 
 def _check_reconciled_budget(state: PreflightState) -> None:
-    """After the removal nothing is refused for it: the new member is what helps."""
+    """Refuse a PDB that cannot be edited and does not protect the quorum, unless the member is already removed."""
     limit = _limit(state.pdb) if state.pdb else "there is none"
     evidence = f"{state.pdb_name}: {limit}; its controller would undo a change, so it stays"
     is_removed = state.record is not None and state.record.furthest in PAST_THE_REMOVAL
     if is_removed or _keeps_quorum(state.pdb, state.voters):
         state.findings.ok(NAME, evidence)
         return
-    way_out = f"let its controller write one that keeps {quorum(state.voters)} pods of etcd Ready"
+    way_out = f"configure its controller to write a PDB that keeps {quorum(state.voters)} pods of etcd Ready"
     state.findings.refuse(NAME, f"{evidence}, and it does not protect the other members", way_out)
 
 
 async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
-    """`NotYet` while a budget that nobody may change does not protect the survivors; nothing of any other."""
+    """Raise `NotYet` if the PDB cannot be edited and does not protect the quorum, unless the member is removed."""
     if target.edit_policy.allows_edits or target.is_removed:
         return
     budget = await tools.cluster.get(PDB, target.pdb, target.user_cluster)
@@ -100,15 +99,15 @@ def _labels(pod: Object) -> dict[str, str]:
 def _report_editable_budget(state: PreflightState) -> None:
     budget = state.pdb_name
     if state.pdb is None:
-        evidence = f"there is no {budget}; a temporary one protects the survivors during the replacement"
-        if state.stateful_set_name == state.tools.settings.stateful_set:  # the runbook's has one
+        evidence = f"there is no {budget}; a temporary PDB protects the survivors during the replacement"
+        if (
+            state.stateful_set_name == state.tools.settings.stateful_set
+        ):  # the runbook's etcd normally has a PDB
             state.findings.warn(NAME, evidence)
         else:
             state.findings.ok(NAME, evidence)
-    elif maker := controller_of(state.pdb):
-        evidence = (
-            f"{budget}: {_limit(state.pdb)}; {maker} manages it, and may restore it during the replacement"
-        )
+    elif controller := controller_of(state.pdb):
+        evidence = f"{budget}: {_limit(state.pdb)}; {controller} manages it, and may restore it during the replacement"
         state.findings.warn(NAME, evidence, "pod_disruption_budget: keep does not change it")
     else:
         state.findings.ok(NAME, f"{budget}: {_limit(state.pdb)}")

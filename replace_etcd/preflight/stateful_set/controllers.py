@@ -1,4 +1,8 @@
-"""Preflight: who replaces the members of this etcd, and who adds the new one; two would act at the same time."""
+"""Preflight: decides who adds the new member, and refuses an etcd whose members an operator replaces.
+
+Two parties must never change the membership at the same time. This check selects the variant of the replacement
+(`replace_etcd.models.variants`).
+"""
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
@@ -10,15 +14,16 @@ ADDS = "replace-etcd, which also adds the new one"
 
 
 def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> bool:
-    """Refuse a StatefulSet whose members something else replaces, and return whether it is one.
+    """Refuse the StatefulSet if something else replaces its members, and return whether it was refused.
 
-    An image that only adds the new member is no reason to refuse: the replacement does the rest, and waits for it.
+    An image that only adds the new member is no reason to refuse: the replacement does the rest, and waits for the
+    image.
     """
     etcd = read_etcd(stateful_set)
     if etcd is None:
         return False
     signs = ", ".join(etcd.evidence)
-    # An unfinished replacement may have set `existing` itself. That does not make the image the one to add the member.
+    # An unfinished replacement may have set `existing` itself. replace-etcd then still adds the member.
     begun = state.record.target if state.record else None
     workflow_began_adding = etcd.joins_by_itself and begun is not None and not begun.joins_by_itself
     if etcd.join_method is JoinMethod.ADDED or workflow_began_adding:

@@ -1,7 +1,7 @@
-"""Preflight: what in the pod template keeps a new etcd member from starting, or changes the membership by itself.
+"""Preflight: finds settings in the pod template that keep a new member from starting, or that change the membership.
 
-None of it shows while the members run, because etcd reads most options only when it starts with an empty directory. So
-it would be found only after the old member is removed.
+These problems are invisible while the members run, because etcd reads most options only when it starts with an empty
+data directory. Without this check they would appear only after the old member is removed.
 """
 
 import re
@@ -28,7 +28,7 @@ MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\
 
 
 async def check_etcd_start(state: PreflightState) -> None:
-    """Check the options of etcd, and everything else that runs when a pod starts or ends."""
+    """Check etcd's options, and the scripts and hooks that run when a pod starts or stops."""
     await run_check(state, _options, _force_new_cluster, _other_membership_changes)
 
 
@@ -39,10 +39,10 @@ def _container(state: PreflightState) -> tuple[Object, str]:
 
 
 async def _options(state: PreflightState) -> None:
-    """Refuse an option that is a flag and a variable: etcd ends at once with both."""
+    """Refuse an option that is set both as a flag and as an environment variable: etcd exits at once in that case."""
     name, (container, _) = "etcd options", _container(state)
     if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in state.etcd_container["env"]):
-        state.findings.ok(name, "etcd takes them from its config file alone")
+        state.findings.ok(name, "etcd takes its options from its config file alone")
         return
     variables = variables_of(container, state.config_maps)
     twice = _set_twice(container, list(variables.found)) - _accepted(state)
@@ -61,7 +61,7 @@ async def _options(state: PreflightState) -> None:
         )
         state.findings.warn(name, evidence, _list_variables(state, variables.unread))
     else:
-        state.findings.ok(name, "none is both a flag and a variable")
+        state.findings.ok(name, "each option is set only once, as a flag or as a variable")
 
 
 def _set_twice(container: Object, variables: list[str]) -> set[str]:
@@ -71,7 +71,7 @@ def _set_twice(container: Object, variables: list[str]) -> set[str]:
 
 
 def _accepted(state: PreflightState) -> set[str]:
-    """Return the options that a running pod has twice: its script unsets the variable."""
+    """Return the options that a running pod also sets twice, which shows that its script unsets the variable."""
     accepted: set[str] = set()
     for pod in state.pods.values():
         if container_runs(pod, state.container):
@@ -102,7 +102,10 @@ def _list_variables(state: PreflightState, sources: list[str]) -> WayOut:
 
 
 def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
-    """Remove the variables, the container's last one first; not from a ConfigMap on which a running member relies."""
+    """Return the remedy that removes the duplicate variables, or the flags if a running member needs the variables.
+
+    Entries of `env` are removed from last to first, because each removal shifts the later indexes.
+    """
     found, (_, base) = state.stateful_set, _container(state)
     if needed := [name for name, each in variables.items() if each.config_map and _is_relied_on(state, name)]:
         return _remove_flags(state, needed)
@@ -123,7 +126,7 @@ def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
 
 
 def _is_relied_on(state: PreflightState, variable: str) -> bool:
-    """Whether a running pod has the option from a ConfigMap alone, which it reads again if its container restarts."""
+    """Whether a running pod gets the option only from a ConfigMap, which it reads again if its container restarts."""
     running = [pod["spec"] for pod in state.pods.values() if container_runs(pod, state.container)]
     containers = [spec["containers"][container_index(spec, state.container)] for spec in running]
     return any(
@@ -166,7 +169,7 @@ async def _force_new_cluster(state: PreflightState) -> None:
 
 
 def _unforce_config_map(state: PreflightState, origin: Origin) -> WayOut:
-    """The key of a variable stays: a container whose `configMapKeyRef` names a missing key does not start again."""
+    """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     return WayOut(
         sentence="set it to false",
@@ -185,7 +188,7 @@ def _pod_is_forced(state: PreflightState, pod: Object) -> bool:
 
 
 def _forced(container: Object) -> Iterator[tuple[str, str]]:
-    """Find the option: its place below the container, and the text there; none of a variable."""
+    """Yield each place in the container that sets `--force-new-cluster`, with its text (empty for a variable)."""
     for field in ("command", "args"):
         for position, text in enumerate(container.get(field) or []):
             match = _FORCE.search(without_comments(text))
@@ -197,7 +200,7 @@ def _forced(container: Object) -> Iterator[tuple[str, str]]:
 
 
 def _without(path: str, text: str) -> Patch:
-    """Return the operations that take the option out of a text, or remove what would be empty."""
+    """Return the patch that removes `--force-new-cluster` from an argument, or the whole argument or variable."""
     if not text:
         return kubectl_commands.removal(path, "/name", _FORCED)
     rest = _FORCE.sub("", text)
@@ -209,7 +212,7 @@ def _without(path: str, text: str) -> Patch:
 
 
 async def _other_membership_changes(state: PreflightState) -> None:
-    """Refuse a script of the pod that adds or removes members, or fills the directory: two would be at work."""
+    """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
     spec, name = state.stateful_set["spec"]["template"]["spec"], "membership"
     found = list(membership_scripts(spec, state.joining))
     if found:
@@ -218,7 +221,7 @@ async def _other_membership_changes(state: PreflightState) -> None:
         removable = [{"op": "remove", "path": pointer} for _, pointer, _ in reversed(found) if pointer]
         stateful_set = state.stateful_set
         way_out = WayOut(
-            sentence="take it out until the end of the replacement",
+            sentence="remove the script until the end of the replacement",
             commands=[kubectl_commands.edit_template(stateful_set, removable)]
             if removable
             else kubectl_commands.edit_by_hand(stateful_set),
@@ -232,9 +235,9 @@ async def _other_membership_changes(state: PreflightState) -> None:
 
 
 def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, str, str]]:
-    """Find the scripts that change members: what it is, the JSON pointer to remove, and the command in it.
+    """Yield each script that changes members: a description, the JSON pointer to remove it, and its etcdctl command.
 
-    An init container is none of them where it is what adds the new member.
+    Init containers are skipped if the image adds the new member, because that may be their job.
     """
     base = "/spec/template/spec"
     for field in joining.containers_without_member_changes:

@@ -1,4 +1,4 @@
-"""Preflight: who else manages the fields of the StatefulSet that the replacement edits."""
+"""Preflight: finds other field managers of the StatefulSet fields that the replacement edits."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -14,7 +14,10 @@ SOON = timedelta(minutes=1)
 
 
 def check_managers(state: PreflightState) -> None:
-    """Refuse a controller that applies flag or strategy: it would overwrite the edit. A person is only warned."""
+    """Refuse if a controller applies the flag or the update strategy, because it would overwrite the edit.
+
+    A tool that people run by hand causes only a warning.
+    """
     if not state.edit_policy.allows_edits:
         state.findings.ok(NAME, "its controller would undo an edit, so nothing is edited")
         return
@@ -48,7 +51,7 @@ def _listed(applying: list[FieldOwner]) -> str:
 
 
 def _recent(state: PreflightState, others: list[FieldOwner]) -> list[str]:
-    """Return who has edited the fields within the last minute, and not when the object was created."""
+    """Return the field managers that edited the fields within the last minute, other than by creating the object."""
     made = datetime.fromisoformat(state.stateful_set["metadata"]["creationTimestamp"])
     return [
         f"{owner.manager} at {owner.time:%H:%M:%S}"

@@ -1,8 +1,8 @@
-"""Preflight: what the scripts in etcd's image do to the member list. They are read in a survivor, and never run.
+"""Preflight: checks whether scripts in the etcd image change the member list. They are read in a survivor, never run.
 
-The variable ETCD_ON_K8S suggests an entrypoint that adds a pod without data, unless ETCD_INITIAL_CLUSTER_STATE is
-`new`. So whenever replace-etcd sets `existing` and adds the member, that entrypoint wants to add it, too, and most
-builds of it then fail at every start.
+The variable ETCD_ON_K8S indicates an entrypoint that adds the member of a pod without data, unless
+ETCD_INITIAL_CLUSTER_STATE is `new`. So if replace-etcd sets `existing` and adds the member, that entrypoint tries to
+add it too, and most builds of the entrypoint then fail at every start.
 """
 
 import re
@@ -39,7 +39,7 @@ _SCRIPT = re.compile(r"(?<![\w./$-])/(?!(?:usr/)?s?bin/)[\w./-]*(?:\.sh\b|(?i:pr
 
 
 async def check_image_scripts(state: PreflightState) -> None:
-    """Check that exactly one party adds the new member, and that no hook removes it again."""
+    """Check that exactly one of replace-etcd and the image adds the new member, and that no hook removes it again."""
     try:
         if expects_entrypoint(state.stateful_set, state.etcd_container):
             await _check_entrypoint(state)
@@ -52,10 +52,10 @@ async def _check_entrypoint(state: PreflightState) -> None:
     container = state.etcd_container
     scripts = await _read(state, container, list(ENTRYPOINT))
     if not state.joining.workflow_adds_member:
-        # Only now are the ConfigMaps read, which may set the state.
+        # Check again now that the ConfigMaps are read: they may set ETCD_INITIAL_CLUSTER_STATE.
         why = why_not_adding(state.stateful_set, container)
         why = why or (f"the image has no scripts in {SCRIPTS}" if scripts == "" else "")
-        if why and not _add_it_ourselves(state, why):
+        if why and not _switch_to_adding_by_workflow(state, why):
             return
     if scripts is None:
         state.findings.warn(NAME, f"no survivor runs {container['image']}, so its entrypoint was not read")
@@ -73,8 +73,11 @@ async def _check_entrypoint(state: PreflightState) -> None:
         state.findings.refuse(NAME, evidence, _set(state, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off"))
 
 
-def _add_it_ourselves(state: PreflightState, why: str) -> bool:
-    """Correct what was concluded from the template alone; return whether there is a flag to edit."""
+def _switch_to_adding_by_workflow(state: PreflightState, why: str) -> bool:
+    """Let replace-etcd add the member, although the template alone suggested that the image would.
+
+    Corrects the evidence of the earlier checks. Returns False if the template has no `--initial-cluster-state` to edit.
+    """
     spec = state.stateful_set["spec"]["template"]["spec"]
     try:
         state.flag = find_flag_anywhere(
@@ -122,7 +125,7 @@ async def _check_hooks(state: PreflightState) -> None:
             )
             continue
         way_out = WayOut(
-            sentence="take the hook out until the end of the replacement",
+            sentence="remove the hook until the end of the replacement",
             commands=[kubectl_commands.edit_container(found, container["name"], lifecycle={"preStop": None})],
             afterwards=kubectl_commands.afterwards(found),
         )
@@ -132,7 +135,7 @@ async def _check_hooks(state: PreflightState) -> None:
 
 
 async def _read(state: PreflightState, container: Object, paths: list[str]) -> str | None:
-    """Return the text of those files that the container has; None if no survivor runs its image."""
+    """Return the text of those files that exist in a survivor's container; None if no survivor runs the same image."""
     for survivor in state.survivors:
         spec = state.pods[survivor.pod]["spec"]
         if container["name"] not in [each["name"] for each in spec["containers"]]:

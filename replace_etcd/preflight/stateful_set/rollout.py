@@ -1,8 +1,8 @@
-"""Preflight: whether a rollout of the StatefulSet lets the member be replaced.
+"""Preflight: checks whether the member can be replaced during an unfinished rollout of the StatefulSet.
 
-Damaged data often shows only when a rollout restarts the pod, and the rollout then stands there for good. The
-replacement sets `OnDelete` before anything else, so the survivors keep their revisions. Two things speak against it: a
-rollout that still moves, and a template from which no etcd is known to start, because the new member needs it.
+Damaged data often shows only when a rollout restarts the pod, and the rollout is then stuck at that pod. The
+replacement sets `OnDelete` first, so the survivors keep their revisions. Two cases are refused: a rollout that is still
+progressing, and a template from which no etcd is known to start, because the new member must start from that template.
 """
 
 import re
@@ -68,14 +68,14 @@ def _evidence(state: PreflightState, behind: list[str]) -> str:
 
 
 def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> None:
-    """Judge a template that at least one survivor does not have."""
+    """Record the verdict for the case that at least one survivor has an older revision than the template."""
     findings, waiting = state.findings, _would_be_restarted(state)
     proof = _proof_of_template(state, behind)
     if waiting and not state.edit_policy.allows_edits:
         evidence += f"; its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
         way_out = "wait until the rollout has ended; change nothing in the template while a member is down"
         findings.refuse(NAME, evidence, way_out)
-    elif waiting and not _stands_at_failed_pod(state, waiting):
+    elif waiting and not _is_stuck_at_failed_pod(state, waiting):
         evidence += f"; the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
         findings.refuse(NAME, evidence, _stop_rollout(state))
     elif not proof:
@@ -109,11 +109,12 @@ def _would_be_restarted(state: PreflightState) -> list[str]:
     return [name for name, pod in _survivors(state).items() if would_restart(pod, found, strategy)]
 
 
-def _stands_at_failed_pod(state: PreflightState, waiting: list[str]) -> bool:
-    """Whether the controller waits for the failed pod before it restarts any of these survivors.
+def _is_stuck_at_failed_pod(state: PreflightState, waiting: list[str]) -> bool:
+    """Whether the StatefulSet controller waits for the failed pod before it restarts any of these survivors.
 
-    With `OrderedReady` it waits for every pod that is not Ready. With `Parallel` it goes from the highest ordinal down,
-    and waits only for the pods that it has passed, unless `maxUnavailable` lets it pass more than one.
+    With `OrderedReady` the controller waits for every pod that is not Ready. With `Parallel` it updates from the
+    highest ordinal down, and waits only for pods that it has already updated, unless `maxUnavailable` allows more than
+    one.
     """
     spec = state.stateful_set["spec"]
     if is_ready(state.pods[state.replica]):
@@ -125,17 +126,19 @@ def _stands_at_failed_pod(state: PreflightState, waiting: list[str]) -> bool:
 
 
 def _proof_of_template(state: PreflightState, behind: list[str]) -> str:
-    """Say what shows that a new member can start from the template; empty if nothing does."""
+    """Return the evidence that a new member can start from the template; empty if there is no such evidence."""
     survivors, template = _survivors(state), state.stateful_set["spec"]["template"]
     if ahead := [name for name in survivors if name not in behind]:
         return f"the template is proved by {', '.join(ahead)}"
-    is_mended = any(_same_for_a_running_member(pod, template) for pod in survivors.values())
+    differs_only_at_start = any(_same_for_a_running_member(pod, template) for pod in survivors.values())
     has_failed_with_it = state.replica not in behind
     if has_failed_with_it and state.cause in _CAUSES_IN_THE_DATA:
         return f"etcd starts from the template in {state.replica}, and fails because of its data"
-    # An edit that a way out has asked for comes with OnDelete; a rollout that has reached the pod may have broken it.
-    if is_mended and not (has_failed_with_it and state.stateful_set["spec"]["updateStrategy"] != ON_DELETE):
-        return "they differ only in what matters when a member starts"
+    # An edit that follows one of our remedies sets OnDelete. Otherwise the rollout itself may have broken the pod.
+    if differs_only_at_start and not (
+        has_failed_with_it and state.stateful_set["spec"]["updateStrategy"] != ON_DELETE
+    ):
+        return "the templates differ only in what matters when a member starts"
     return ""
 
 
@@ -153,7 +156,7 @@ def _stop_rollout(state: PreflightState) -> WayOut:
 
 
 def _way_back(state: PreflightState) -> WayOut:
-    """Return to the template of a survivor; only the failed pod is restarted, and only if it has another one."""
+    """Return the remedy that reverts to a survivor's template. Only the failed pod is restarted, and only if needed."""
     name, survivor = next(iter(_survivors(state).items()))
     commands = kubectl_commands.return_to_template_of(state.stateful_set, survivor)
     # The deletion of a pod on a dead node would never end.
@@ -167,7 +170,7 @@ def _way_back(state: PreflightState) -> WayOut:
 
 
 def _same_for_a_running_member(pod: Object, template: Object) -> bool:
-    """Compare all but what matters when a pod starts: init containers, hooks, probes, and the options above."""
+    """Whether pod and template are equal apart from init containers, hooks, probes and etcd's bootstrap options."""
     wanted = template["metadata"].get("annotations") or {}
     has = pod["metadata"].get("annotations") or {}
     mine = {container["name"]: _running_part(container) for container in pod["spec"]["containers"]}
@@ -178,7 +181,7 @@ def _same_for_a_running_member(pod: Object, template: Object) -> bool:
 
 
 def _running_part(container: Object) -> Object:
-    """Return what a running container is made of."""
+    """Return the container's image, command line and variables, without etcd's bootstrap options."""
     variables = [entry for entry in container.get("env") or [] if entry["name"] not in _START_VARIABLES]
     words = _START_FLAGS.sub("", " ".join(arguments(container))).split()
     return {"image": container.get("image"), "words": words, "env": variables}

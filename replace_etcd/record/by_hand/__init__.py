@@ -1,8 +1,8 @@
-"""Instructions for a person with kubectl, for when Temporal is gone; the record carries them for its phase.
+"""Manual instructions to finish or roll back a replacement with kubectl, in case Temporal is unavailable. No I/O.
 
-Pure: from the record and the settings to a text that a person can follow and a shell can run
-(`replace_etcd.record.by_hand.shell`). It begins with the state of the replacement, and with what must not be done. Then
-come the remaining steps, each of which can be repeated safely.
+The record in the cluster holds the instructions for its current phase. They are a text that a person can follow and a
+shell can run (`replace_etcd.record.by_hand.shell`). The text begins with the state of the replacement and with what
+must not be done. The remaining steps follow, and each step can be repeated safely.
 """
 
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
@@ -23,14 +23,14 @@ from replace_etcd.settings import Settings
 
 NEVER = (
     "Until all voters have started, NEVER {edits}restart or"
-    " drain a survivor, or wipe the data of a member that a survivor lists. One more failure costs the quorum."
+    " drain a survivor, or wipe the data of a member that a survivor lists. One more failure would lose the quorum."
 )
 STATES = {
     Phase.REMOVING: "Member {id} may or may not be removed. Nothing can be rolled back; finish the replacement.",
     Phase.CLEANING: "Member {id} is removed. {cleaning}",
     Phase.ADDING: "Member {id} is removed, and its data directory is empty. {adding}",
     Phase.REJOINING: "The new member of {replica} was added. It has to start and to get in sync.",
-    Phase.RESTORING: "The new member of {replica} is a voter. Flag, strategy and budget have to be restored.",
+    Phase.RESTORING: "The new member of {replica} is a voter. The StatefulSet and its PDB have to be restored.",
     Phase.VERIFYING: "The new member of {replica} is a voter, and everything is restored, but not verified yet.",
 }
 BEFORE = (
@@ -48,7 +48,7 @@ STOPPED_UNKNOWN = (
 
 
 def instructions(record: Record, settings: Settings) -> str:
-    """Return the instructions for the record's phase."""
+    """Return the manual instructions for the record's phase, as a shell script with comments."""
     return "\n\n".join([_opening(record, settings), _state(record), numbered(_steps(record, settings))])
 
 
@@ -62,18 +62,18 @@ def _opening(record: Record, settings: Settings) -> str:
                 f"{record.replica} of {namespace}, on {record.node}, is being replaced; phase: {record.phase.value}."
             ),
             remark(
-                "If Temporal or its workers are gone, you can go on with kubectl. Lines that begin with # are"
-                " explanations, all others are commands. Paste one step at a time, and go on only when it has ended"
+                "If Temporal or its workers are gone, you can continue with kubectl. Lines that begin with # are"
+                " explanations, all others are commands. Paste one step at a time, and continue only when it has ended"
                 " without STOP or an error. Or save this text to a file, and run sh -e FILE:"
             ),
             f"#   {read} > FILE",
-            remark("Every step can be repeated safely. If workers are running, leave it to them."),
+            remark("Every step can be repeated safely. If workers are running, let them continue instead."),
         ]
     )
 
 
 def _state(record: Record) -> str:
-    """Describe the state, and what must not be done now."""
+    """Describe the state of the replacement, and what must not be done in that state."""
     furthest = _furthest(record)
     completion = _completion(record.target)
     is_edited = record.target is None or record.target.edit_policy.allows_edits
@@ -151,21 +151,24 @@ def _complete(steps: Completion) -> list[Step]:
 
 
 def _without_target(record: Record, settings: Settings) -> list[Step]:
-    """A record of an earlier release lacks the original state: take it over, look, and ask."""
+    """Return the steps for a record of an earlier release, which lacks the original state: take over and inspect."""
     namespace = _namespace(record)
     kubectl = f"kubectl -n {quote(namespace)}"
-    names = Step("Short names for what follows. They change nothing.", basics(record, namespace, settings))
-    look = Step(
+    names = Step(
+        "Define shell functions for the following steps. This changes nothing.",
+        basics(record, namespace, settings),
+    )
+    inspect = Step(
         "This record is of an earlier release, and lacks what the next steps need. Ask the vendor's support.",
         [f"{kubectl} get pdb,statefulset,pods -o wide", f"kubectl get node {quote(record.node)}"],
-        explanation="After you have given the record back, a new run of replace-etcd continues from the state that it"
+        explanation="After you have released the record, a new run of replace-etcd continues from the state that it"
         " finds.",
     )
-    return [names, take_over(record, namespace, settings), look]
+    return [names, take_over(record, namespace, settings), inspect]
 
 
 def _namespace(record: Record) -> str:
-    """Return the user cluster; a record without pins has it only in the workflow's id, after the prefix."""
+    """Return the user cluster. A record without a target has it only in the workflow ID, after the prefix."""
     return record.target.user_cluster if record.target else record.workflow_id.partition(".")[2]
 
 
@@ -174,7 +177,7 @@ def _furthest(record: Record) -> Phase:
 
 
 def _is_listed_again(record: Record) -> bool:
-    """Whether the member is to be removed in its turn, and no other one was added for it yet."""
+    """Whether a second member has to be removed after an earlier removal, and no new member replaces it yet."""
     target = record.target
     if target is None or not target.follows_earlier_removal:
         return False

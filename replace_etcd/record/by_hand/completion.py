@@ -1,7 +1,7 @@
-"""After the removal: add a new member and restore the rest by hand (docs/contract.md, Order of the steps, 7 and 8).
+"""The manual steps after the removal: add a new member, then restore everything else.
 
-`existing` and `OnDelete` stay until all voters have started. Before that, no pod may be restarted and the flag must not
-be restored.
+`--initial-cluster-state=existing` and `OnDelete` stay until all voters have started. Before that, no pod may be
+restarted and the flag must not be restored (docs/contract.md, Order of the steps, 7 and 8).
 """
 
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
@@ -35,14 +35,17 @@ UNLESS_LISTED = "Does nothing if the new member is listed already."
 
 
 class Completion(Steps):
-    """From the removal to as many voters as there were."""
+    """The manual steps from the removal of the old member until the cluster has all its voters again.
+
+    The constants are the sentences of the instructions that depend on who adds the new member.
+    """
 
     NEXT_AFTER_WIPE = "The new member has to be added next."
     NODE_AFTER_STOP = (
         "{node} is schedulable. If {replica} restarts again and again with existing, that is harmless."
     )
     EDITS_TO_KEEP = "set the flag back to new, change updateStrategy from OnDelete, "
-    HOW_IT_JOINS = "A learner is promoted as soon as it is in sync; until then etcd refuses, and the command is repeated."
+    HOW_IT_JOINS = "etcd refuses to promote a learner until it is in sync, so the command is repeated."
 
     def until_start(self, furthest: Phase, *, stopped: bool) -> list[Step]:
         """Return the steps from the removal to the start of the new member, except those that are certainly done.
@@ -64,7 +67,7 @@ class Completion(Steps):
         return [*steps, self.add(), self.free_node()]
 
     def check_edit(self) -> Step:
-        """`existing` and `OnDelete` are safe until the new member is a voter."""
+        """Return the step that sets `existing` and `OnDelete` again, in case somebody reverted them."""
         flag = self.target.flag
         commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)])]
         if self.has_flag:
@@ -74,7 +77,7 @@ class Completion(Steps):
         delete = f"{self.kubectl} delete pod {self.replica} --ignore-not-found --grace-period=3"
         commands.append("wait_until observed")
         commands.append(f'[ "$(flag_in {self.replica})" = {as_printed(flag.existing)} ] || {delete}')
-        if service := self.target.service_to_widen:  # the others would not find the new member
+        if service := self.target.service_to_widen:  # otherwise the survivors cannot resolve the new member
             names_all = f"field service {quote(service)} '{{.spec.{ALL_PODS}}}'"
             commands.append(f'[ "$({names_all})" = true ] ||\n  {widen_by_kubectl(self.target)}')
         return Step(
@@ -84,7 +87,7 @@ class Completion(Steps):
         )
 
     def remove(self) -> Step:
-        """Remove by the pinned id, never by name: that would remove the new member."""
+        """Return the step that removes the old member by its ID. A lookup by name could find the new member."""
         member = quote(self.target.member_id)
         return Step(
             f"Remove the old member {self.target.member_id}, by exactly this id.",
@@ -95,7 +98,7 @@ class Completion(Steps):
         )
 
     def disarm(self) -> list[Step]:
-        """While an alarm of the removed member is there, etcd refuses writes."""
+        """Return the step that disarms an alarm of the removed member, because etcd refuses writes during an alarm."""
         try:
             number = int(self.target.member_id, 16)
         except ValueError:
@@ -106,44 +109,48 @@ class Completion(Steps):
             Step(
                 "Disarm an alarm of the old member.",
                 [f"if {own} {other}; then etcdctl_in {self.survivor} alarm disarm; fi"],
-                explanation="Usually there is none.",
+                explanation="Usually no alarm is active.",
             )
         ]
 
     def wait_for_start(self) -> Step:
-        """A learner that makes progress must not be wiped."""
+        """Return the step that waits for the new member to start, so that a learner that is syncing is not wiped."""
         return Step(
             "Give the new member ten minutes to start.",
             ["tries=0; until started || [ $tries -ge 600 ]; do tries=$((tries + 1)); sleep 1; done"],
             explanation=f"Normally it takes seconds. If the log of {self.target.replica} shows that it still receives a"
-            " snapshot, repeat this step instead of going on.",
+            " snapshot, repeat this step instead of continuing.",
         )
 
     def remove_unstarted(self) -> Step:
-        """A data directory never serves two member ids: the member is removed before its directory is emptied."""
+        """Return the step that removes a new member that never started, before its data directory is emptied.
+
+        A data directory must never serve two member IDs.
+        """
         return Step(
             "If the new member is listed but has not started, remove it, to start again with an empty directory.",
             [f'etcdctl_in {self.survivor} member remove "$(new_id)"', "wait_until absent"],
-            explanation="Does nothing if it has started, or is not listed.",
+            explanation="Does nothing if the member has started, or is not listed.",
             only_if="unstarted",
         )
 
     def empty_directory(self) -> list[Step]:
-        """Cordon, create the utility Pod, wipe; only while nobody lists the member under its name or address.
+        """Return the steps that cordon the node, create the utility Pod and wipe the data directory.
 
-        A volume that is lost with its node is left there instead.
+        They act only while no survivor lists a member with the replica's name or peer URL. If the volume is on a dead
+        node, the steps leave that volume behind instead of wiping it.
         """
         if self.target.volume_to_leave:
             return [self.delete_utility_pod(), self._leave_volume()]
         return [self._free_volume(), self._wipe(), self.delete_utility_pod()]
 
     def _leave_volume(self) -> Step:
-        """Retain the volume, then delete its claim and the pod, which the StatefulSet's controller creates again."""
+        """Retain the PersistentVolume, then delete its claim and the pod, which the StatefulSet re-creates."""
         target = self.target
         volume, claim = quote(target.volume_to_leave), quote(target.claim)
         retain = as_json({"spec": {"persistentVolumeReclaimPolicy": RETAIN}})
         kept_for = quote(f"{KEPT_FOR}={target.user_cluster}/{target.claim}")
-        # One chain: a shell that somebody types into goes on after an error, and would delete the data.
+        # Chained with &&: an interactive shell continues after an error, and would then delete the data.
         chain = [
             f"kubectl annotate pv {volume} {kept_for} --overwrite",
             f"kubectl patch pv {volume} --type=merge -p {retain}",
@@ -154,7 +161,7 @@ class Completion(Steps):
         is_new = f"""[ "$(field pvc {claim} '{{.metadata.uid}}')" != {quote(target.claim_uid)} ]"""
         why = f"{target.volume_to_leave} was not left: its claim may still be there"
         return Step(
-            f"Keep PersistentVolume {target.volume_to_leave}, and let {target.replica} start elsewhere on a new one.",
+            f"Keep PersistentVolume {target.volume_to_leave}, and let {target.replica} start on a new volume.",
             [f"{is_new} || {{\n  " + " &&\n  ".join(chain) + f"\n}} ||\n  stop {quote(why)}"],
             explanation=f"{UNLESS_LISTED} Only {target.node} can use that volume, and somebody has confirmed that this"
             " machine is off.",
@@ -181,7 +188,7 @@ class Completion(Steps):
         )
 
     def _wipe(self) -> Step:
-        """Run the activity's script. The inode is read before the member list, so that it cannot be a new member's."""
+        """Run the activity's wipe script. The inode is read before the member list, so it cannot be a new member's."""
         target = self.target
         words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', WIPE: '"$wipe"'}
 
@@ -208,7 +215,7 @@ class Completion(Steps):
         )
 
     def delete_old_data(self) -> list[Step]:
-        """The kept data is deleted through a second Pod on the volume; a failure stops nothing."""
+        """Return the step that deletes the kept old data through a second Pod. Its failure does not stop the script."""
         target = self.target
         if not target.keeps_old_data or target.volume_to_leave:
             return []
@@ -230,7 +237,7 @@ class Completion(Steps):
         return [Step(f"Delete the old data, {old_data_on_volume(target)}.", commands, only_if="healthy")]
 
     def add(self) -> Step:
-        """The runbook omits this step."""
+        """Return the step that runs `etcdctl member add`, which the vendor's runbook omits."""
         target = self.target
         kind = ["--learner"] if target.join_as_learner else []
         member = command_line([target.member_name, f"--peer-urls={','.join(target.peer_urls)}", *kind])
@@ -241,7 +248,7 @@ class Completion(Steps):
         )
 
     def join(self) -> Step:
-        """Wait until the new member has started, is in sync, and is a voter."""
+        """Return the step that waits until the new member has started and is a voter, and promotes a learner."""
         promote = f'etcdctl_in {self.survivor} member promote "$(new_id)" || true'
         wait, explanation = "wait_until voter", self.HOW_IT_JOINS.format(replica=self.target.replica)
         if self.target.join_as_learner:
@@ -254,7 +261,7 @@ class Completion(Steps):
         )
 
     def restore_flag(self) -> list[Step]:
-        """The flag can be restored now, and no pod restarts for it: the strategy is still `OnDelete`."""
+        """Return the steps that restore the flag under `OnDelete`, and then restart the pods that have `existing`."""
         flag = self.target.flag
         if not self.has_flag:
             return []
@@ -288,13 +295,13 @@ class Completion(Steps):
             command_line(["restart", pod, next_leader.get(pod, first.member_id)]) for pod in pods(self.target)
         ]
         return Step(
-            "Restart each pod that still has the flag existing, one at a time; normally only the replaced one has it.",
+            "Restart each pod that still has the flag existing, one at a time; normally only the replaced pod.",
             [restart, *calls],
             explanation="Leadership is moved away first; `not the leader` is no error here.",
         )
 
     def restore_strategy(self) -> Step:
-        """The strategy is restored last, when nothing is left to be rolled out."""
+        """Return the step that restores the update strategy. It comes last, when a rollout would restart no pod."""
         why = "a pod differs from the template, and a rollout would restart it: OnDelete stays; ask for help"
         strategy = self.patch_template([replaced("/spec/updateStrategy", self.target.update_strategy)])
         return Step(
@@ -310,7 +317,7 @@ class CompletionByImage(Completion):
     NEXT_AFTER_WIPE = "Its image adds the new member."
     NODE_AFTER_STOP = "{node} is schedulable: {replica} may start, and its image may add the new member."
     EDITS_TO_KEEP = "change updateStrategy from OnDelete, "
-    HOW_IT_JOINS = "The image of {replica} adds it: do not add it by hand."
+    HOW_IT_JOINS = "The image of {replica} adds the member: do not add it by hand."
 
     def until_start(self, furthest: Phase, *, stopped: bool) -> list[Step]:  # noqa: ARG002
         """Return the steps from the removal to the start of the pod.

@@ -1,7 +1,7 @@
-"""Shell functions that keep the commands of the steps short: each answers a question, or waits.
+"""The shell functions that the manual steps use. Each function tests a condition, reads a value, or waits.
 
-If a question cannot be answered, the function fails, so that nothing is changed: `absent` succeeds only if every
-survivor has answered.
+A function that cannot evaluate its condition fails, so that nothing is changed. For example, `absent` succeeds only if
+every survivor has answered.
 """
 
 from replace_etcd.etcd.etcdctl import etcdctl
@@ -24,7 +24,7 @@ SECONDS = 8
 
 
 def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
-    """Return the functions that are needed to take over the record."""
+    """Return the shell functions that are needed to take over the record."""
     name = quote(settings.record)
     outcome = f'"{record.outcome.value}"' if record.outcome else "null"
     state = [f'^ "phase": "{record.phase.value}"', f'^ "furthest": "{record.furthest.value}"']
@@ -41,25 +41,25 @@ def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
 
 
 def names(record: Record, target: ReplacementTarget, settings: Settings) -> Step:
-    """Return the first step, which defines the functions."""
+    """Return the first manual step, which defines the shell functions."""
     return Step(
-        "Define short names for the commands. This changes nothing. Paste them into every terminal that you use.",
+        "Define shell functions for the steps. This changes nothing. Paste them into every terminal that you use.",
         [
             *basics(record, target.user_cluster, settings),
-            *_of_etcd(target, settings),
-            *_of_the_member(target),
-            *_of_the_template(target),
+            *_etcd_functions(target, settings),
+            *_member_functions(target),
+            *_template_functions(target),
         ],
         explanation="kubectl must point at the admin cluster.",
     )
 
 
 def pods(target: ReplacementTarget) -> list[str]:
-    """Return every etcd pod, the replaced one first."""
+    """Return the names of all etcd pods, beginning with the pod that is being replaced."""
     return [target.replica, *(survivor.pod for survivor in target.survivors)]
 
 
-def _of_etcd(target: ReplacementTarget, settings: Settings) -> list[str]:
+def _etcd_functions(target: ReplacementTarget, settings: Settings) -> list[str]:
     first = quote(target.survivors[0].pod)
     survivors = command_line([survivor.pod for survivor in target.survivors])
     access, pod, container = target.etcdctl or documented_access(settings), '"$pod"', target.container
@@ -67,7 +67,7 @@ def _of_etcd(target: ReplacementTarget, settings: Settings) -> list[str]:
         access = access_in_client_pod(target, settings)
         pod, container = quote(client_pod_name(settings)), CONTAINER
     command = command_line(etcdctl([], access, endpoint=access.endpoint, seconds=SECONDS))
-    command = command.replace(POD, """'"$pod"'""")  # inside of the quotes that its braces need
+    command = command.replace(POD, """'"$pod"'""")  # the braces of POD made shlex quote this word
     execute = f'kubectl -n {quote(target.user_cluster)} exec {pod} -c {quote(container)} -- {command} "$@"'
     return [
         f"etcdctl_in() ( pod=$1; shift; {execute} )",
@@ -78,8 +78,8 @@ def _of_etcd(target: ReplacementTarget, settings: Settings) -> list[str]:
     ]
 
 
-def _of_the_member(target: ReplacementTarget) -> list[str]:
-    """The new member is recognised by its name and its addresses, the old one by the pinned id."""
+def _member_functions(target: ReplacementTarget) -> list[str]:
+    """Return functions that find the new member by its name and peer URLs, and the old member by its ID."""
     patterns = command_line([word for url in target.peer_urls for word in ("-e", url)])
     listed = 'seen=$(members) && [ -n "$seen" ] &&'
     return [
@@ -95,7 +95,7 @@ def _of_the_member(target: ReplacementTarget) -> list[str]:
     ]
 
 
-def _of_the_template(target: ReplacementTarget) -> list[str]:
+def _template_functions(target: ReplacementTarget) -> list[str]:
     stateful_set = quote(stateful_set_name(target))
     all_pods = command_line(pods(target))
     revisions = r"""'{range .items[*]}{.metadata.labels.controller-revision-hash}{"\n"}{end}'"""
@@ -112,7 +112,10 @@ def _of_the_template(target: ReplacementTarget) -> list[str]:
 
 
 def _flag_in(target: ReplacementTarget) -> str:
-    """The text of the flag in a pod; of a ConfigMap the name, wherever an injected container has moved it to."""
+    """Return the function that prints a pod's flag, or the name of the ConfigMap that sets the flag.
+
+    The ConfigMap is searched for by name, because an injected container may have shifted its position in the pod.
+    """
     if not is_in_config_map(target.flag):
         return f'flag_in() {{ field pod "$1" {jsonpath(in_pod(target.flag), target.container)}; }}'
     container = f'.spec.containers[?(@.name=="{target.container}")]'
@@ -129,5 +132,5 @@ def _flag_in(target: ReplacementTarget) -> str:
 
 
 def as_printed(text: str) -> str:
-    """Quote a text as `$(...)` returns it, without line ends at its end."""
+    """Quote a text for comparison with the output of `$(...)`, which strips trailing newlines."""
     return quote(text.rstrip("\n"))

@@ -1,4 +1,4 @@
-"""Before the removal: roll back by hand, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
+"""The manual steps that roll back a replacement before the removal (docs/contract.md, Stop and resume, 2)."""
 
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, is_below
@@ -8,15 +8,15 @@ from replace_etcd.record.by_hand.steps import Steps
 
 
 class Rollback(Steps):
-    """Everything is as it was afterwards; the failed member still fails."""
+    """The manual steps that restore the state before the replacement. The failed member still fails afterwards."""
 
     def check_member_is_listed(self) -> Step:
-        """Rolling back is possible only while the member is not removed."""
+        """Return the step that stops the script if the member is removed, because no rollback is possible then."""
         why = f"member {self.target.member_id} is removed, so nothing can be rolled back: ask the vendor's support"
         return Step("Make sure that the member is not removed.", [f"! removed || stop {quote(why)}"])
 
     def restore_template(self) -> Step:
-        """Restore the flag, and then the strategy, unless a rollout would restart a survivor."""
+        """Return the step that restores the flag, and then the strategy unless a rollout would restart a survivor."""
         flag, target = self.target.flag, self.target
         survivors = command_line([survivor.pod for survivor in target.survivors])
         why = "a survivor was restarted with the flag existing, and a rollout would restart it again: ask for help"
@@ -26,8 +26,8 @@ class Rollback(Steps):
         )
         if not self.has_flag:
             return Step("Restore the update strategy.", self._restore_strategy(), needs_editable_objects=True)
-        back = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
-        patch = self.patch_template([*back, replaced("/spec/updateStrategy", ON_DELETE)])
+        restore = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
+        patch = self.patch_template([*restore, replaced("/spec/updateStrategy", ON_DELETE)])
         return Step(
             "Restore the flag, and then the update strategy.",
             [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}', *self._restore_strategy()],
@@ -36,7 +36,7 @@ class Rollback(Steps):
         )
 
     def _restore_strategy(self) -> list[str]:
-        """In a rollout that stands at the failed pod, a survivor has an older revision than the template."""
+        """Restore the strategy unless a survivor has an older revision, as in a rollout stuck at the failed pod."""
         strategy = self.target.update_strategy
         patch = self.patch_template([replaced("/spec/updateStrategy", strategy)])
         exposed = [each.pod for each in self.target.survivors if not is_below(each.pod, strategy)]
@@ -49,7 +49,10 @@ class Rollback(Steps):
         return ["wait_until observed", restore, "wait_until observed"]
 
     def restore_pod(self) -> Step:
-        """An empty member that starts with `existing` while it is listed rejoins without the votes that it gave."""
+        """Return the step that deletes the failed pod if it was re-created with `existing`.
+
+        A listed member that starts with `existing` and an empty directory would rejoin having forgotten its Raft votes.
+        """
         existing = as_printed(self.target.flag.existing)
         delete = f"{self.kubectl} delete pod {self.replica} --ignore-not-found --grace-period=3"
         return Step(
@@ -58,5 +61,5 @@ class Rollback(Steps):
                 f'[ "$(flag_in {self.replica})" != {existing} ] || {delete}',
                 f"wait_until has_old_flag {self.replica}",
             ],
-            explanation="It fails as it did before the replacement; only its flag matters.",
+            explanation="The pod fails as it did before the replacement; only its flag matters.",
         )

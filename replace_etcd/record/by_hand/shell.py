@@ -1,6 +1,6 @@
-"""A text that people read and a shell runs: lines that begin with `#` are for people, all others are commands.
+"""Formats instructions that people read and a shell can run: lines that begin with `#` are prose, the rest commands.
 
-So a person need not pick commands out of prose, and a test can run the text as it is.
+A person therefore need not pick commands out of prose, and a test can run the text unchanged.
 """
 
 import json
@@ -19,9 +19,9 @@ quote = shlex.quote
 
 @dataclass(frozen=True)
 class Step:
-    """One numbered step: its title, an explanation, and the commands, which run only if `only_if` succeeds.
+    """One numbered manual step: a title, an explanation, and commands that run only if `only_if` succeeds.
 
-    `aside` is a command for another occasion, which is shown and not run.
+    `aside` is an optional command that is shown in a comment and not run.
     """
 
     title: str
@@ -33,16 +33,16 @@ class Step:
     """Whether the step is omitted if a controller reverts edits of the StatefulSet and the PodDisruptionBudget."""
 
 
-@lru_cache(maxsize=1024)  # the text is made again at every change of the record
+@lru_cache(maxsize=1024)  # the instructions are regenerated whenever the record changes
 def remark(text: str, indent: str = "") -> str:
-    """Write a text for people as comment lines; no text can break out of them."""
+    """Format a text as wrapped shell comment lines. Newlines in the text cannot end the comment."""
     width = WIDTH - 2 - len(indent)
     lines = textwrap.wrap(" ".join(text.split()), width, break_on_hyphens=False)
     return "\n".join(f"# {indent}{line}" for line in lines)
 
 
 def numbered(steps: Sequence[Step]) -> str:
-    """Write the steps one after the other, with an empty line between them."""
+    """Format the steps with their numbers, separated by empty lines."""
     return "\n\n".join(_rendered(number, step) for number, step in enumerate(steps, 1)) + "\n"
 
 
@@ -58,23 +58,23 @@ def _rendered(number: int, step: Step) -> str:
 
 
 def command_line(command: Sequence[str]) -> str:
-    """Write a command line, quoted as needed."""
+    """Join the words of a command into a shell line, quoted as needed."""
     return shlex.join(command)
 
 
 def as_json(value: Any) -> str:
-    """Write a value as JSON, as one word of a command line."""
+    """Format a value as JSON, quoted as one shell word."""
     return quote(json.dumps(value))
 
 
 def fed(command: str, manifest: Any, *, into: str = "") -> str:
-    """Write a command that reads an object from its input; with `into`, it edits the object for that command."""
+    """Format a command that reads the manifest from a here-document; with `into`, its output is piped to `into`."""
     reads = f"{command} <<'{END}' | {into}" if into else f"{command} -f - <<'{END}'"
     return f"{reads}\n{json.dumps(manifest, indent=1)}\n{END}"
 
 
 def jsonpath(pointer: str, container: str = "") -> str:
-    """Write a JSON pointer as kubectl's JSONPath, quoted; in a pod the container is found by its name."""
+    """Convert a JSON pointer to a quoted kubectl JSONPath. If `container` is given, it is selected by name."""
     parts = [part.replace("~1", "/").replace("~0", "~") for part in pointer.strip("/").split("/")]
     path = "".join(f"[{part}]" if part.isdigit() else "." + part.replace(".", r"\.") for part in parts)
     if container:

@@ -1,7 +1,7 @@
-"""The steps that rolling back and completing by hand have in common, each safe to repeat.
+"""The manual steps that a rollback and a completion have in common. Each step is safe to repeat.
 
-They are those of `workflows/replace_etcd_replica.py` and its compensations as shell commands. They leave alone what is
-done already, and decide by what is there: member lists, flags, names (docs/contract.md).
+They are the workflow's steps and compensations, written as shell commands. Each step reads the current state (member
+lists, flags, object names) and skips what is already done (docs/contract.md).
 """
 
 import json
@@ -32,7 +32,7 @@ RECORD_UID = "UID-OF-THE-RECORD"
 
 
 def take_over(record: Record, namespace: str, settings: Settings) -> Step:
-    """After this step no worker changes anything, wherever it runs: each attempt reads the record before a change."""
+    """Return the step that locks out all workers: every activity attempt reads the record before any change."""
     patch = f"kubectl -n {quote(namespace)} patch configmap {quote(settings.record)} --type=merge"
     taken = f"""'{{"data":{{"{TAKEN_BY_HAND}":"'"${{USER:-somebody}}"'"}}}}'"""
     return Step(
@@ -43,13 +43,13 @@ def take_over(record: Record, namespace: str, settings: Settings) -> Step:
             "record_is_unchanged || stop 'the record has changed: read these instructions again, and start anew'",
         ],
         explanation=f"This takes half a minute at most (the last attempt may act until {record.until:%H:%M:%S} UTC). To"
-        " give the record back later, so that a new run continues where you stopped:",
+        " release the record later, so that a new run continues where you stopped:",
         aside=f"{patch} -p {as_json({'data': {TAKEN_BY_HAND: None}})}",
     )
 
 
 class Steps:
-    """The steps for one replacement."""
+    """Builds the manual steps for one replacement from its record; the base class of `Rollback` and `Completion`."""
 
     def __init__(self, record: Record, target: ReplacementTarget, settings: Settings) -> None:
         self.record = record
@@ -62,13 +62,13 @@ class Steps:
         self.has_flag = target.flag.original != target.flag.existing
 
     def begin(self) -> list[Step]:
-        """Define the names, take over the record, list the members."""
+        """Return the first steps: define the shell functions, take over the record, and list the members."""
         target = self.target
         members = Step(
             "List the members, as every survivor sees them.",
             ["members"],
-            explanation=f"The old member is {target.member_id} ({target.member_name}). If a survivor does not answer, stop:"
-            " the quorum is at risk, and this procedure does not apply.",
+            explanation=f"The old member is {target.member_id} ({target.member_name}). If a survivor does not"
+            " answer, stop: the quorum is at risk, and this procedure does not apply.",
         )
         return [
             names(self.record, target, self.settings),
@@ -78,7 +78,7 @@ class Steps:
         ]
 
     def client_pod(self) -> list[Step]:
-        """Create the Pod that runs `etcdctl` here, if only that one may administer etcd; the record owns it."""
+        """Return the step that creates the client Pod, which the record owns, if only that Pod may administer etcd."""
         if not self.target.client_secret:
             return []
         name, record = quote(client_pod_name(self.settings)), self.settings.record
@@ -92,19 +92,19 @@ class Steps:
                     fed(f'sed "s/{RECORD_UID}/{uid}/"', manifest, into=f"{self.kubectl} create -f -"),
                     f"{self.kubectl} wait --for=condition=Ready pod/{name} --timeout=180s",
                 ],
-                explanation="An earlier one is deleted first, since its node may be dead. If the new one does not"
+                explanation="An earlier Pod is deleted first, since its node may be dead. If the new Pod does not"
                 f" become Ready, `{self.kubectl} describe pod {name}` says why; that says nothing about etcd. The Pod"
                 " is deleted together with the record.",
             )
         ]
 
     def delete_utility_pod(self) -> Step:
-        """The member must not share its volume with the utility Pod."""
+        """Return the step that deletes the utility Pod, which must not share the volume with a running member."""
         delete = f"{self.kubectl} delete pod {self.utility} --ignore-not-found --grace-period=1"
         return Step("Delete the utility Pod, and wait until it is gone.", [delete])
 
     def free_node(self) -> Step:
-        """Remove the annotations of this replacement; the last holder of the cordon uncordons the node."""
+        """Return the step that removes this replacement's node annotations, and uncordons if no holder is left."""
         target = self.target
         node, ours = quote(target.node), f"{HOLDER_PREFIX}{target.user_cluster}"
         held = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
@@ -123,36 +123,36 @@ class Steps:
         )
 
     def budget(self) -> list[Step]:
-        """Create the budget if it is gone, replace the temporary one; this is always safe."""
+        """Return the step that restores the PodDisruptionBudget from its backup, or deletes the temporary PDB."""
         backup, name = self.record.backup, self.target.pdb
         if backup is None:
             return []
         if backup.manifest is None:
             temporary = f"field pdb {quote(name)} '{{.metadata.annotations}}' | grep -q {TEMPORARY}"
             delete = f"if {temporary}; then {self.kubectl} delete pdb {quote(name)}; fi"
-            title = "There was no PodDisruptionBudget: delete the temporary one."
+            title = "Delete the temporary PodDisruptionBudget: none existed before the replacement."
             return [Step(title, [delete], needs_editable_objects=True)]
         verb = f"verb=create; [ -z \"$(field pdb {quote(name)} '{{.metadata.name}}')\" ] || verb=replace"
         return [
             Step(
                 f"Restore PodDisruptionBudget {name} from its backup.",
                 [verb, fed(f'{self.kubectl} "$verb"', backup.manifest)],
-                explanation="This is always safe. If somebody has changed it on purpose since, leave this step out.",
+                explanation="This is always safe. If somebody has changed it on purpose since, skip this step.",
                 needs_editable_objects=True,
             )
         ]
 
     def restore_service(self) -> list[Step]:
-        """The headless Service, if it names all pods only for the replacement."""
+        """Return the step that restores the headless Service, if the replacement made it publish not-Ready pods."""
         name = self.target.service_to_widen
         if not name:
             return []
         is_changed = f"field service {quote(name)} '{{.metadata.annotations}}' | grep -q {OURS}"
-        title = f"Let Service {name} name only Ready pods again."
+        title = f"Restore Service {name}, so that it publishes only Ready pods again."
         return [Step(title, [f"if {is_changed}; then {restore_by_kubectl(self.target)}; fi"])]
 
     def make_copy(self) -> list[str]:
-        """Create the copy of the ConfigMap that has the flag, with `existing`, if somebody has deleted it."""
+        """Return the command that re-creates the ConfigMap copy with the flag `existing`, if the copy was deleted."""
         target, flag = self.target, self.target.flag
         if not needs_copy(target):
             return []
@@ -170,7 +170,7 @@ class Steps:
         ]
 
     def delete_copy(self) -> list[Step]:
-        """Delete that copy, which no pod starts with any more."""
+        """Return the step that deletes the ConfigMap copy with the flag `existing`, once no pod uses that copy."""
         if not needs_copy(self.target):
             return []
         copy, original = self.target.flag.existing, self.target.flag.original
@@ -178,7 +178,7 @@ class Steps:
         return [Step(f"Delete ConfigMap {copy}: no pod uses this copy of {original} any more.", [delete])]
 
     def end(self, *, replaced: bool) -> list[Step]:
-        """Check the result, then delete the record."""
+        """Return the last steps: check the result, then delete the record."""
         target = self.target
         commands = ["members", f"etcdctl_in {self.survivor} alarm list"]
         commands += [
@@ -191,8 +191,8 @@ class Steps:
             commands.append(f"for pod in {command_line(pods(target))}; do etcdctl_in $pod {answers}; done")
             commands += ["wait_until healthy", "removed"]
             explanation = (
-                f"There must be {target.voters} started voters, none with the id {target.member_id}, one leader, no alarm,"
-                " and equal hashes if the revisions are equal."
+                f"There must be {target.voters} started voters, none with the id {target.member_id}, one leader,"
+                " no alarm, and equal hashes if the revisions are equal."
             )
         delete = f"{self.kubectl} delete configmap {quote(self.settings.record)} --ignore-not-found"
         return [
@@ -205,7 +205,7 @@ class Steps:
         ]
 
     def patch_template(self, operations: list[Object]) -> str:
-        """Return a command that patches the StatefulSet, if it is still the one of the plan."""
+        """Return a command that patches the StatefulSet, and fails unless the StatefulSet has the target's UID."""
         guarded = [tested("/metadata/uid", self.target.stateful_set_uid), *operations]
         name = quote(stateful_set_name(self.target))
         return f"{self.kubectl} patch statefulset {name} --type=json -p {as_json(guarded)}"

@@ -1,4 +1,4 @@
-"""A StatefulSet tells everything about its etcd, and who adds a new member."""
+"""The description of an etcd, including who adds a new member, is derived from its StatefulSet alone."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def read(made: Object) -> HostedEtcd:
         (stateful_set("db"), "", JoinMethod.ADDED, []),
     ],
 )
-def test_it_is_recognised_by_what_no_other_has(
+def test_product_is_recognised_by_its_unique_signs(
     made: Object, name: str, join_method: JoinMethod, evidence: list[str]
 ) -> None:
     etcd = read(made)
@@ -61,7 +61,7 @@ def test_it_is_recognised_by_what_no_other_has(
     assert bool(etcd.own_way) == bool(etcd.why_not) == (join_method is JoinMethod.OPERATOR)
 
 
-def test_everything_comes_from_the_flags() -> None:
+def test_description_is_derived_from_the_etcd_flags() -> None:
     flags = [
         "--cert-file=/c/server.crt --key-file=/c/server.key --trusted-ca-file=/c/ca.crt",
         "--peer-cert-file=/c/peer.crt --advertise-client-urls=https://$(POD).db.$(SPACE):2379,https://db:2379",
@@ -82,7 +82,7 @@ def test_everything_comes_from_the_flags() -> None:
     )
 
 
-def test_a_launcher_has_the_data_where_no_flag_says_it() -> None:
+def test_data_directory_of_a_launcher_is_known_without_a_flag() -> None:
     data = read(stateful_sets.KUBERMATIC).data
     assert data is not None
     assert data.path_on_volume == "pod_{pod}"
@@ -97,7 +97,7 @@ def test_sources_outside_of_the_template_are_named() -> None:
     ]
 
 
-def test_what_runs_no_etcd_is_none() -> None:
+def test_stateful_set_without_etcd_has_no_description() -> None:
     made = stateful_set("prometheus", command=["prometheus", "--data-dir=/data"])
     made["spec"]["template"]["spec"]["containers"][0]["name"] = "server"
     assert read_etcd(made) is None
@@ -117,7 +117,7 @@ def test_what_runs_no_etcd_is_none() -> None:
         (stateful_sets.BITNAMI, ""),
     ],
 )
-def test_it_says_why_a_member_cannot_be_replaced(made: Object, why_not: str) -> None:
+def test_description_says_why_a_member_cannot_be_replaced(made: Object, why_not: str) -> None:
     found = read(made).why_not
     assert why_not in found
     assert bool(found) == bool(why_not)
@@ -130,7 +130,7 @@ def test_two_members_are_too_few(replicas: int) -> None:
     assert f"it has {replicas} member" in read(made).why_not
 
 
-def test_what_its_config_maps_say_is_known_once_they_are_read() -> None:
+def test_options_from_config_maps_are_included_once_read() -> None:
     made = stateful_set(command=["etcd"], envFrom=[{"configMapRef": {"name": "options"}}])
     unread = read(made)
     assert unread.data is None
@@ -159,18 +159,18 @@ def test_without_a_claim_there_is_nothing_to_wipe() -> None:
         (stateful_sets.KAMAJI, "kamaji-etcd", False),
     ],
 )
-def test_the_runbook_is_about_the_vendors_etcd_or_an_unknown_one_of_the_settings(
+def test_runbook_applies_to_the_vendors_etcd_or_an_unknown_etcd_with_the_configured_name(
     made: Object, usual_name: str, expected: bool
 ) -> None:
     assert is_of_runbook(made, usual_name) is expected
 
 
-def test_where_the_flag_is_left_out_the_container_is_the_one_that_runs_etcd() -> None:
+def test_etcd_container_is_found_without_the_initial_cluster_state_flag() -> None:
     made = stateful_set("db", command=["etcd", "--data-dir=/data"])
     assert container_name(made, "kube-etcd") == "etcd"
 
 
-def test_a_member_is_known_by_its_name_or_by_what_its_stateful_set_runs() -> None:
+def test_etcd_pod_is_recognised_by_its_name_or_its_containers() -> None:
     def pod(name: str, owner: str) -> Object:
         owners = [{"kind": owner, "controller": True}]
         spec = stateful_sets.KAMAJI["spec"]["template"]["spec"]

@@ -1,4 +1,4 @@
-"""The budget of the etcd pods is known by its name in the settings, or by what it selects."""
+"""The PodDisruptionBudget of the etcd pods is found by its configured name, or by its selector."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def budget(name: str, selector: Object | None) -> Object:
 
 
 async def preflight_result(made: Object, *budgets: Object, may_list: bool = True) -> PreflightState:
-    """What the preflight finds beside one pod of the StatefulSet and one of something else."""
+    """Run the check in a namespace with one pod of the StatefulSet and one unrelated pod."""
     made = made | {"metadata": made["metadata"] | {"uid": "sts"}}
     member = {"metadata": {"labels": made["metadata"]["labels"], "ownerReferences": [{"uid": "sts"}]}}
 
@@ -55,7 +55,7 @@ OWN = budget("of-etcd", {"matchExpressions": [{"key": "app", "operator": "In", "
         (stateful_sets.KAMAJI, [OWN, OWN], "kamaji-etcd-pdb", False),
     ],
 )
-async def test_it_is_the_one_for_the_etcd_pods_alone(
+async def test_pdb_is_found_if_it_selects_only_the_etcd_pods(
     made: Object, budgets: list[Object], name: str, is_there: bool
 ) -> None:
     state = await preflight_result(made, *budgets)
@@ -66,13 +66,13 @@ async def test_it_is_the_one_for_the_etcd_pods_alone(
 @pytest.mark.parametrize(
     ("made", "verdict"), [(stateful_sets.KUBECEPTION, Verdict.WARN), (stateful_sets.KAMAJI, Verdict.OK)]
 )
-async def test_only_the_runbooks_etcd_is_expected_to_have_one(
+async def test_missing_pdb_is_a_warning_only_for_the_runbooks_etcd(
     made: Object, verdict: Verdict, may_list: bool
 ) -> None:
     state = await preflight_result(made, may_list=may_list)
     (check,) = state.findings.checks
     assert check.verdict is verdict
-    assert "a temporary one protects the survivors" in check.evidence
+    assert "a temporary PDB protects the survivors" in check.evidence
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ async def test_only_the_runbooks_etcd_is_expected_to_have_one(
         (None, None, False),
     ],
 )
-async def test_a_budget_that_has_to_stay_must_keep_a_quorum(
+async def test_reconciled_pdb_must_protect_the_quorum(
     spec: Object | None, status: Object | None, protects: bool
 ) -> None:
     etcd, target = still(), TARGET.model_copy(update={"is_reconciled": True})

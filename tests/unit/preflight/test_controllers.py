@@ -1,4 +1,4 @@
-"""An etcd whose members something else replaces is refused by that name, before anything else is read."""
+"""The preflight finds the StatefulSet, and refuses at once if an operator replaces its members, naming the operator."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
 
 
 def created(made: Object) -> Object:
-    """With what the API server adds."""
+    """Add the fields that the API server sets."""
     added = {"uid": made["metadata"]["name"], "creationTimestamp": "2026-07-01T12:00:00+00:00"}
     return made | {"metadata": made["metadata"] | added}
 
 
 async def refusal(*there: Object, may_list: bool = True, named: str | None = None, **settings: str) -> Check:
-    """The only refusal about a namespace with these StatefulSets."""
+    """Return the only refusal for a namespace with these StatefulSets."""
 
     tools = tools_for(*there, may_list=may_list, **settings)
     state = PreflightState(tools, ReplacementRequest(user_cluster="tenant", stateful_set=named), Findings())
@@ -78,8 +78,10 @@ async def refusal(*there: Object, may_list: bool = True, named: str | None = Non
         ),
     ],
 )
-async def test_an_operator_is_named_with_its_own_way(made: Object, evidence: str, own_way: str) -> None:
-    """Also where the settings have another name, which the namespace lacks."""
+async def test_refusal_names_the_operator_and_its_own_procedure(
+    made: Object, evidence: str, own_way: str
+) -> None:
+    """This also holds if the settings name a StatefulSet that does not exist in the namespace."""
     check = await refusal(made)
     assert (check.name, check.evidence) == ("who replaces members", evidence)
     assert check.way_out.startswith(f"its own way: {own_way}")
@@ -113,7 +115,7 @@ def test_the_plan_says_who_adds_the_new_member(made: Object, evidence: str) -> N
 
 @pytest.mark.parametrize(("product", "refused"), [("KAMAJI", False), ("KUBECEPTION", True)])
 async def test_only_the_vendor_s_etcd_needs_the_vendor_s_object(product: str, refused: bool) -> None:
-    """Other products' admin clusters have no namespace in which the right to read it could be granted."""
+    """Other products lack the namespace in which the permission to read that object could be granted."""
     tools = tools_for(created(getattr(stateful_sets, product)))
     state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings())
     state.owner_not_read = "403 Forbidden"
@@ -122,7 +124,7 @@ async def test_only_the_vendor_s_etcd_needs_the_vendor_s_object(product: str, re
 
 
 async def test_an_unfinished_replacement_is_found_by_the_name_of_its_pod() -> None:
-    """The settings may have had another name when it began."""
+    """The settings may have named another StatefulSet when the replacement began."""
     state = PreflightState(
         tools_for(created(stateful_sets.KUBECEPTION), created(stateful_sets.KAMAJI)),
         ReplacementRequest(user_cluster="tenant"),
@@ -139,12 +141,12 @@ async def test_an_unfinished_replacement_is_found_by_the_name_of_its_pod() -> No
         (
             True,
             "",
-            "finish that one first: replace-etcd start --user-cluster tenant --stateful-set kamaji-etcd",
+            "finish that replacement first: replace-etcd start --user-cluster tenant --stateful-set kamaji-etcd",
         ),
         (False, ", which is gone", "kubectl -n tenant delete configmap kube-etcd-replacement"),
     ],
 )
-async def test_an_unfinished_replacement_comes_before_one_of_another_etcd(
+async def test_unfinished_replacement_blocks_another_etcd_in_the_namespace(
     there: bool, evidence: str, way_out: str
 ) -> None:
     """One namespace has one record."""
@@ -169,12 +171,12 @@ async def test_an_etcd_with_one_member_is_refused_with_the_reason() -> None:
 
 
 @pytest.mark.parametrize(("may_list", "more"), [(True, ", but etcd in kamaji-etcd (Kamaji)"), (False, "")])
-async def test_a_missing_stateful_set_is_told_with_what_there_is(may_list: bool, more: str) -> None:
+async def test_refusal_for_a_missing_stateful_set_lists_the_existing_ones(may_list: bool, more: str) -> None:
     check = await refusal(stateful_sets.KAMAJI, may_list=may_list, named="mine")
     assert check.evidence == f"there is no StatefulSet tenant/mine{more}"
 
 
-async def test_of_several_one_has_to_be_named() -> None:
+async def test_request_must_name_the_stateful_set_if_there_are_several() -> None:
     check = await refusal(stateful_sets.KAMAJI, stateful_sets.stateful_set("db"))
     assert check.evidence.endswith("but etcd in kamaji-etcd (Kamaji), db")
     assert "--stateful-set" in check.way_out
@@ -189,7 +191,7 @@ async def test_of_several_one_has_to_be_named() -> None:
         ({"replica": "web-1"}, "kube-etcd"),
     ],
 )
-async def test_the_request_names_it_by_itself_or_by_its_pod(asked: dict[str, str], found: str) -> None:
+async def test_request_selects_the_stateful_set_by_name_or_by_pod(asked: dict[str, str], found: str) -> None:
     which = await find_stateful_set(
         tools_for(stateful_sets.KUBECEPTION, stateful_sets.KAMAJI), "tenant", **asked
     )

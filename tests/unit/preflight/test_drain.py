@@ -1,4 +1,4 @@
-"""Which pods the plan evicts, and what the API server says of it in a dry run."""
+"""Which pods the plan evicts, and how the preflight treats the API server's answer to a dry run of an eviction."""
 
 import pytest
 
@@ -17,7 +17,7 @@ ADMITTED = Eviction(admitted=True)
 
 
 class Evictions(ScriptedEtcd):
-    """An API server that answers dry runs of an eviction like this, and the last one again and again."""
+    """An API server that gives these answers to dry runs of an eviction, and then repeats the last answer."""
 
     def __init__(self, *answers: Eviction) -> None:
         super().__init__()
@@ -37,10 +37,10 @@ class Evictions(ScriptedEtcd):
         ((UNDECIDED,), Verdict.REFUSE),
     ],
 )
-async def test_with_the_budget_kept_only_its_own_word_refuses(
+async def test_with_the_pdb_kept_only_a_denial_by_the_pdb_refuses(
     answers: tuple[Eviction, ...], verdict: Verdict, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A pod that crashes again and again changes while the API server looks at its eviction: that is no refusal."""
+    """A crash-looping pod may change while the API server evaluates its eviction; that is not a refusal."""
     monkeypatch.setattr(drain, "ASK_AGAIN_SECONDS", 0)
     request = ReplacementRequest(user_cluster="user-cluster-1", pod_disruption_budget=PdbMode.KEEP)
     state = PreflightState(Evictions(*answers).tools(), request, Findings())
@@ -59,8 +59,8 @@ async def test_with_the_budget_kept_only_its_own_word_refuses(
         (stateful_sets.stateful_set("db"), []),
     ],
 )
-async def test_unless_told_only_kubeceptions_node_is_drained(made: Object, evicted: list[str]) -> None:
-    """Other products share their nodes: only the failed pod is evicted, which is no part of the drain."""
+async def test_by_default_the_node_is_drained_only_for_kubeception(made: Object, evicted: list[str]) -> None:
+    """Other products share their nodes: only the failed pod is evicted, which is not part of the drain."""
     cluster, failed = Evictions(ADMITTED), f"{made['metadata']['name']}-1"
     for name in (failed, "web-1"):
         owners = [{"kind": "ReplicaSet", "controller": True}]

@@ -1,4 +1,4 @@
-"""What in a pod template keeps a new member from starting, or changes members by itself: named, with what mends it."""
+"""Template settings that keep a new member from starting, or that change members, are reported with a remedy."""
 
 import json
 import re
@@ -39,7 +39,7 @@ class Objects:
 async def look(
     container: Object, config_maps: dict[str, Any] | None = None, pod: Object | None = None, **spec: Any
 ) -> dict[str, Check]:
-    """Every check, by its name."""
+    """Run the checks, and return their results by name."""
     tools = replace(ScriptedEtcd().tools(), cluster=cast(AdminCluster, Objects(config_maps)))
     state = PreflightState(tools, ReplacementRequest(user_cluster="user-cluster-1"), Findings())
     state.container = "kube-etcd"
@@ -60,20 +60,20 @@ async def look(
 
 
 def operations(check: Check) -> Any:
-    """The patch of the last command of a way out, read as a shell would."""
+    """Return the patch in the last command of a remedy, parsed as a shell would parse it."""
     words = shlex.split(check.commands[-1])
     return json.loads(words[words.index("-p") + 1])
 
 
-async def test_a_member_without_any_of_it() -> None:
+async def test_plain_template_passes_every_check() -> None:
     init = [{"name": "permissions", "command": ["chown", "0", "/var/lib/etcd"]}]
     found = await look({"args": [STATE]}, initContainers=init)
     assert {check.verdict for check in found.values()} == {Verdict.OK}
     assert "permissions" in found["membership"].evidence
 
 
-async def test_an_option_that_is_a_flag_and_a_variable() -> None:
-    """The variable is what goes: the flag is the one that pods run with."""
+async def test_option_set_as_flag_and_variable_is_refused() -> None:
+    """The remedy removes the variable, because the running pods use the flag."""
     env = [{"name": "A", "value": "1"}, {"name": VARIABLE, "value": "existing"}]
     check = (await look({"args": [STATE], "env": env}))["etcd options"]
     assert check.verdict is Verdict.REFUSE
@@ -85,7 +85,7 @@ async def test_an_option_that_is_a_flag_and_a_variable() -> None:
 
 
 async def test_several_variables_are_removed_from_the_last_to_the_first() -> None:
-    """Each removal moves those behind it."""
+    """Each removal shifts the indexes of the later variables."""
     env = [
         {"name": "ETCD_NAME", "value": "a"},
         {"name": "A", "value": "1"},
@@ -96,7 +96,7 @@ async def test_several_variables_are_removed_from_the_last_to_the_first() -> Non
     assert removed == ["env/2", "env/0"]
 
 
-async def test_an_option_that_is_a_flag_and_in_a_config_map() -> None:
+async def test_option_set_as_flag_and_in_a_config_map_is_refused() -> None:
     source = {"configMapRef": {"name": "settings"}, "prefix": "ETCD_"}
     data = {"settings": {"INITIAL_CLUSTER_STATE": "existing", "QUOTA": "1"}}
     check = (await look({"args": [STATE], "envFrom": [source]}, data))["etcd options"]
@@ -116,8 +116,8 @@ async def test_a_variable_on_which_a_running_member_relies_stays_in_its_config_m
     assert not any("configmap" in command for command in check.commands)
 
 
-async def test_what_would_make_a_member_a_cluster_of_its_own_is_found_in_a_config_map() -> None:
-    """As a variable, and in a config file, with which etcd reads no flag; there an option may be both."""
+async def test_force_new_cluster_is_found_in_a_config_map() -> None:
+    """It is found as a variable and in a config file. With a config file etcd ignores flags, so none conflicts."""
     data = {"a": {"ETCD_FORCE_NEW_CLUSTER": "true"}, "b": {"etcd.yaml": "force-new-cluster: true"}}
     mounts = [{"name": "files", "mountPath": "/etc/etcd"}]
     file = {"args": [STATE, "--config-file=/etc/etcd/etcd.yaml"], "volumeMounts": mounts}
@@ -174,7 +174,7 @@ async def test_force_new_cluster_is_refused_with_the_patch_that_removes_it(
 @pytest.mark.parametrize(
     "text", ["--force-new-cluster=false", "# once --force-new-cluster\netcd", "--force-new-cluster-x"]
 )
-async def test_force_new_cluster_that_is_off(text: str) -> None:
+async def test_disabled_force_new_cluster_is_accepted(text: str) -> None:
     assert (await look({"args": [text]}))["--force-new-cluster"].verdict is Verdict.OK
 
 
@@ -184,7 +184,7 @@ async def test_pods_that_started_with_force_new_cluster_are_named() -> None:
     assert "kube-etcd-0" in check.evidence
 
 
-async def test_an_init_container_that_changes_members() -> None:
+async def test_init_container_that_changes_members_is_refused() -> None:
     init = [{"name": "permissions"}, {"name": "rejoin", "command": ["sh", "-ec", REJOIN]}]
     check = (await look({"args": [STATE]}, initContainers=init))["membership"]
     assert check.verdict is Verdict.REFUSE
@@ -192,7 +192,7 @@ async def test_an_init_container_that_changes_members() -> None:
     assert operations(check)[1]["path"] == "/spec/template/spec/initContainers/1"
 
 
-async def test_a_hook_and_a_script_that_change_members() -> None:
+async def test_hook_and_script_that_change_members_are_refused() -> None:
     hook = {"preStop": {"exec": {"command": ["sh", "-c", REJOIN]}}}
     check = (await look({"args": [STATE], "lifecycle": hook}))["membership"]
     assert "the preStop hook of container kube-etcd runs `member remove`" in check.evidence

@@ -1,4 +1,4 @@
-"""Which pods may differ from the template, and who may manage it, during a replacement."""
+"""Which pods may differ from the template during a replacement, and which other field managers are tolerated."""
 
 from typing import Any
 
@@ -37,7 +37,7 @@ def state_of(
     cause: Cause = Cause.DAMAGED_DATA,
     policy: str = "Parallel",
 ) -> PreflightState:
-    """A letter of `revisions` for each pod: `o` is the old one, `n` the new one; a capital is the failed pod."""
+    """`revisions` has a letter for each pod: `o` for the old revision, `n` for the new; upper case if it failed."""
     state = PreflightState(
         ScriptedEtcd().tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings()
     )
@@ -82,7 +82,7 @@ def partition(ordinal: int) -> Object:
     return {**ROLLING, "rollingUpdate": {"partition": ordinal}}
 
 
-async def test_a_template_that_was_only_mended_is_a_warning_under_on_delete() -> None:
+async def test_change_of_start_options_only_is_a_warning_under_on_delete() -> None:
     mended = pod_template(*ARGS, livenessProbe=None)
     assert (await rollout(mended, ON_DELETE)).verdict is Verdict.WARN
     assert (await rollout(mended, ROLLING)).verdict is Verdict.REFUSE
@@ -102,7 +102,7 @@ async def test_a_template_that_was_only_mended_is_a_warning_under_on_delete() ->
         ("ooN", "Parallel", partition(2)),
     ],
 )
-async def test_damaged_data_is_replaced_where_the_rollout_stands(
+async def test_damaged_member_is_replaced_if_the_rollout_is_stuck_at_its_pod(
     revisions: str, policy: str, strategy: Object
 ) -> None:
     check = await judged(state_of(UPGRADE, strategy, revisions, policy=policy))
@@ -118,7 +118,7 @@ async def test_damaged_data_is_replaced_where_the_rollout_stands(
         ("oNn", {**ROLLING, "rollingUpdate": {"maxUnavailable": 2}}, False),
     ],
 )
-async def test_a_rollout_that_still_moves_is_to_be_stopped(
+async def test_progressing_rollout_must_be_stopped_first(
     revisions: str, strategy: Object, is_ready: bool
 ) -> None:
     state = state_of(UPGRADE, strategy, revisions)
@@ -136,7 +136,7 @@ async def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
 
 @pytest.mark.parametrize("strategy", [ROLLING, ON_DELETE, partition(2)])
 @pytest.mark.parametrize("cause", [Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED, Cause.HANGS])
-async def test_a_template_that_may_be_the_cause_is_to_be_taken_back(strategy: Object, cause: Cause) -> None:
+async def test_template_that_may_cause_the_failure_must_be_reverted(strategy: Object, cause: Cause) -> None:
     check = await judged(state_of(UPGRADE, strategy, "ooN", cause))
     assert check.verdict is Verdict.REFUSE
     stop, undo, delete = check.commands
@@ -171,7 +171,7 @@ async def test_any_other_difference_is_a_rollout(template: Object) -> None:
 
 
 async def test_after_the_removal_no_rollout_of_a_controller_is_waited_for() -> None:
-    """It may itself wait for the pod that lacks its member; before the removal nothing is begun."""
+    """The rollout may itself be waiting for the pod without a member. Before the removal, the run is refused."""
     state = state_of(pod_template(*ARGS, image="etcd:3.6"), {"type": "RollingUpdate"})
     state.is_reconciled = True
     await check_rollout(state)

@@ -1,4 +1,4 @@
-"""The words of the record: for any record, a script that a shell accepts and that decides on the safe side."""
+"""The record's manual instructions: for any record, a valid shell script that acts only when that is safe."""
 
 import subprocess
 from datetime import UTC, datetime
@@ -44,24 +44,24 @@ IN_CONFIG_MAP = FlagPlace(
 )
 
 
-def pinned(**changes: Any) -> ReplacementTarget:
+def target_with(**changes: Any) -> ReplacementTarget:
     return TARGET.model_copy(update=changes)
 
 
-def commands(words: str) -> list[str]:
-    """What a shell sees."""
-    return [line for line in words.splitlines() if line and not line.startswith("#")]
+def commands(text: str) -> list[str]:
+    """Return the lines that a shell executes."""
+    return [line for line in text.splitlines() if line and not line.startswith("#")]
 
 
-def accepted_by_a_shell(words: str) -> bool:
-    return subprocess.run(["sh", "-n"], input=words, text=True, check=False).returncode == 0
+def accepted_by_a_shell(text: str) -> bool:
+    return subprocess.run(["sh", "-n"], input=text, text=True, check=False).returncode == 0
 
 
 some_target = st.one_of(
     st.none(),
-    st.sampled_from([TARGET, pinned(survivors=[])]),
+    st.sampled_from([TARGET, target_with(survivors=[])]),
     st.builds(
-        pinned,
+        target_with,
         member_id=st.text(),
         member_name=st.text(),
         peer_urls=st.lists(st.text()),
@@ -89,7 +89,7 @@ backups = st.one_of(
     replica=st.text(),
 )
 @examples(max_examples=300 if NEEDS["minutes"].present() else 60, deadline=None)
-def test_there_are_words_for_any_record(
+def test_any_record_has_instructions_of_limited_size(
     phase: Phase,
     furthest: Phase,
     outcome: Outcome | None,
@@ -99,90 +99,90 @@ def test_there_are_words_for_any_record(
     replica: str,
 ) -> None:
     changes = {"furthest": furthest, "outcome": outcome, "target": target, "backup": backup}
-    words = instructions(record(phase, **changes, reason=reason, replica=replica), SETTINGS)
-    assert TAKEN_BY_HAND in words
-    assert len(words) < LIMIT
+    text = instructions(record(phase, **changes, reason=reason, replica=replica), SETTINGS)
+    assert TAKEN_BY_HAND in text
+    assert len(text) < LIMIT
 
 
 @pytest.mark.parametrize("outcome", [None, Outcome.LEFT_INCOMPLETE])
 @pytest.mark.parametrize("phase", Phase)
-def test_a_shell_accepts_the_words_of_each_phase(phase: Phase, outcome: Outcome | None) -> None:
+def test_instructions_of_each_phase_are_valid_shell(phase: Phase, outcome: Outcome | None) -> None:
     for changes in ({}, {"target": None}, {"backup": None}, {"backup": Backup()}):
         assert accepted_by_a_shell(instructions(record(phase, outcome=outcome, **changes), SETTINGS))
     for flag in (SHELL_STRING, IN_CONFIG_MAP):
-        odd = pinned(flag=flag, join_as_learner=False, service_to_widen="peers")
+        odd = target_with(flag=flag, join_as_learner=False, service_to_widen="peers")
         assert accepted_by_a_shell(instructions(record(phase, outcome=outcome, target=odd), SETTINGS))
 
 
 @pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.ADDING, Phase.RESTORING])
-def test_the_copy_of_a_config_map_goes_right_before_the_record(phase: Phase) -> None:
-    words = instructions(record(phase, target=pinned(flag=IN_CONFIG_MAP)), SETTINGS)
-    *_, copy, last = [line for line in commands(words) if "delete configmap" in line]
+def test_config_map_copy_is_deleted_just_before_the_record(phase: Phase) -> None:
+    text = instructions(record(phase, target=target_with(flag=IN_CONFIG_MAP)), SETTINGS)
+    *_, copy, last = [line for line in commands(text) if "delete configmap" in line]
     assert (" the-copy " in copy, SETTINGS.record in last) == (True, True)
 
 
 @pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.ADDING, Phase.RESTORING])
-def test_the_service_is_restored_only_if_it_was_to_change(phase: Phase) -> None:
+def test_service_is_restored_only_if_the_replacement_edits_it(phase: Phase) -> None:
     patch = "kubectl -n user-cluster-1 patch service peers"
-    assert patch in instructions(record(phase, target=pinned(service_to_widen="peers")), SETTINGS)
+    assert patch in instructions(record(phase, target=target_with(service_to_widen="peers")), SETTINGS)
     assert "patch service" not in instructions(record(phase), SETTINGS)
 
 
 def test_a_service_that_an_operator_has_reverted_is_widened_by_hand() -> None:
-    """Otherwise the new member is never found, and the wait for it has no end."""
-    words = instructions(record(Phase.REJOINING, target=pinned(service_to_widen="peers")), SETTINGS)
-    widened, _, joined = words.partition("Wait until the new member is one of")
+    """Otherwise the survivors cannot resolve the new member, and the script waits forever."""
+    text = instructions(record(Phase.REJOINING, target=target_with(service_to_widen="peers")), SETTINGS)
+    widened, _, joined = text.partition("Wait until the new member is one of")
     assert '"publishNotReadyAddresses": true' in widened
     assert '"publishNotReadyAddresses": null' in joined  # a merge: also where somebody has taken it out
 
 
-def test_the_service_comes_last_on_the_way_back() -> None:
-    words = instructions(record(Phase.DRAINING, target=pinned(service_to_widen="peers")), SETTINGS)
-    assert words.index("kubectl uncordon") < words.index("patch service peers")
+def test_rollback_restores_the_service_after_the_uncordon() -> None:
+    text = instructions(record(Phase.DRAINING, target=target_with(service_to_widen="peers")), SETTINGS)
+    assert text.index("kubectl uncordon") < text.index("patch service peers")
 
 
 @pytest.mark.parametrize("outcome", [None, Outcome.LEFT_INCOMPLETE])
 @pytest.mark.parametrize("phase", Phase)
-def test_an_image_that_joins_by_itself_is_left_to_do_so(phase: Phase, outcome: Outcome | None) -> None:
+def test_member_is_not_added_by_hand_if_the_image_adds_it(phase: Phase, outcome: Outcome | None) -> None:
     flag = FlagPlace(pointer="/spec/template/spec/containers/0/name", original="etcd", existing="etcd")
-    target = pinned(flag=flag, joins_by_itself=True, join_as_learner=False)
-    words = instructions(record(phase, outcome=outcome, target=target), SETTINGS)
-    assert accepted_by_a_shell(words)
-    assert all(word not in words for word in ("member add", "existing", "flag back", "the flag"))
+    target = target_with(flag=flag, joins_by_itself=True, join_as_learner=False)
+    text = instructions(record(phase, outcome=outcome, target=target), SETTINGS)
+    assert accepted_by_a_shell(text)
+    assert all(word not in text for word in ("member add", "existing", "flag back", "the flag"))
     if phase in (Phase.REMOVING, Phase.CLEANING):
-        assert words.index("rm -rf") < words.index("do not add it by hand")
+        assert text.index("rm -rf") < text.index("do not add it by hand")
 
 
 @pytest.mark.parametrize("phase", Phase)
-def test_what_a_controller_would_write_again_is_left_alone(phase: Phase) -> None:
+def test_reconciled_objects_are_not_edited(phase: Phase) -> None:
     flag = FlagPlace(pointer="/spec/template/spec/containers/0/name", original="etcd", existing="etcd")
-    target = pinned(flag=flag, joins_by_itself=True, is_reconciled=True, join_as_learner=False)
-    words = instructions(record(phase, target=target), SETTINGS)
-    assert accepted_by_a_shell(words)
+    target = target_with(flag=flag, joins_by_itself=True, is_reconciled=True, join_as_learner=False)
+    text = instructions(record(phase, target=target), SETTINGS)
+    assert accepted_by_a_shell(text)
     assert not [
-        each for each in commands(words) if "patch statefulset" in each or "PodDisruptionBudget" in each
+        each for each in commands(text) if "patch statefulset" in each or "PodDisruptionBudget" in each
     ]
-    assert "OnDelete" not in words
+    assert "OnDelete" not in text
 
 
 def test_a_reason_cannot_become_a_command() -> None:
     plain = instructions(record(), SETTINGS)
-    told = instructions(record(reason="the node is gone\nrm -rf /\r\nreboot"), SETTINGS)
-    assert "the node is gone; rm -rf /; reboot" in " ".join(told.replace("\n# ", " ").split())
-    assert commands(told) == commands(plain)
+    with_reason = instructions(record(reason="the node is gone\nrm -rf /\r\nreboot"), SETTINGS)
+    assert "the node is gone; rm -rf /; reboot" in " ".join(with_reason.replace("\n# ", " ").split())
+    assert commands(with_reason) == commands(plain)
 
 
 @pytest.mark.parametrize("phase", BEFORE_THE_REMOVAL)
 def test_before_the_removal_nothing_is_removed_added_or_wiped(phase: Phase) -> None:
-    words = "\n".join(commands(instructions(record(phase), SETTINGS)))
-    assert all(word not in words for word in ("member remove", "member add", "rm -rf", "move-leader"))
-    assert '"value": "--initial-cluster-state=new"' in words
+    text = "\n".join(commands(instructions(record(phase), SETTINGS)))
+    assert all(word not in text for word in ("member remove", "member add", "rm -rf", "move-leader"))
+    assert '"value": "--initial-cluster-state=new"' in text
 
 
 @pytest.mark.parametrize("phase", PAST_THE_REMOVAL)
-def test_after_the_removal_the_flag_goes_back_only_behind_three_healthy_voters(phase: Phase) -> None:
-    words = instructions(record(phase), SETTINGS)
-    before, _, after = words.partition(
+def test_after_the_removal_the_flag_is_restored_only_when_all_voters_are_healthy(phase: Phase) -> None:
+    text = instructions(record(phase), SETTINGS)
+    before, _, after = text.partition(
         '"op": "replace", "path": "/spec/template/spec/containers/0/args/3",'
         ' "value": "--initial-cluster-state=new"'
     )
@@ -192,44 +192,44 @@ def test_after_the_removal_the_flag_goes_back_only_behind_three_healthy_voters(p
 
 
 @pytest.mark.parametrize("furthest", PAST_THE_REMOVAL)
-def test_a_hold_does_not_bring_the_way_back(furthest: Phase) -> None:
+def test_hold_after_the_removal_offers_no_rollback(furthest: Phase) -> None:
     for phase in (Phase.HELD, Phase.ROLLING_BACK):
-        words = instructions(record(phase, furthest=furthest), SETTINGS)
-        assert "Nothing is removed" not in words
+        text = instructions(record(phase, furthest=furthest), SETTINGS)
+        assert "Nothing is removed" not in text
 
 
-def test_a_hold_before_the_removal_leads_back() -> None:
-    words = instructions(record(Phase.HELD, furthest=Phase.PROTECTING), SETTINGS)
-    assert "Nothing is removed" in words
+def test_hold_before_the_removal_offers_a_rollback() -> None:
+    text = instructions(record(Phase.HELD, furthest=Phase.PROTECTING), SETTINGS)
+    assert "Nothing is removed" in text
 
 
-def test_a_record_without_pins_is_taken_over_and_nothing_else() -> None:
-    words = "\n".join(commands(instructions(record(target=None), SETTINGS)))
-    assert "kubectl -n user-cluster-1 patch configmap kube-etcd-replacement" in words
-    assert all(word not in words for word in ("delete", "member", "apply", "statefulset kube-etcd"))
+def test_record_without_a_target_is_only_taken_over() -> None:
+    text = "\n".join(commands(instructions(record(target=None), SETTINGS)))
+    assert "kubectl -n user-cluster-1 patch configmap kube-etcd-replacement" in text
+    assert all(word not in text for word in ("delete", "member", "apply", "statefulset kube-etcd"))
 
 
 class Terminal:
-    """The names of the first step, with a kubectl that prints what a test wants, or fails."""
+    """Runs the shell functions of the first step with a fake kubectl."""
 
-    def __init__(self, directory: Path, words: str) -> None:
+    def __init__(self, directory: Path, text: str) -> None:
         self._directory = directory
-        self._names = words.split("\n\n")[2]
+        self._names = text.split("\n\n")[2]
         assert self._names.startswith("# 1.")
 
     def kubectl(self, script: str) -> None:
-        """What stands for kubectl."""
+        """Install the script as the fake kubectl."""
         file = self._directory / "kubectl"
         file.write_text(f"#!/bin/sh\n{script}\n")
         file.chmod(0o755)
 
     def lists(self, *members: str) -> None:
-        """The members that every survivor lists."""
+        """Make every survivor list these members."""
         self.kubectl("\n".join(f"echo '{member}'" for member in members))
 
-    def says(self, question: str) -> bool:
-        """The answer to a question."""
-        script = f"{self._names}\n{question} >/dev/null 2>&1"
+    def succeeds(self, condition: str) -> bool:
+        """Whether the shell condition succeeds."""
+        script = f"{self._names}\n{condition} >/dev/null 2>&1"
         path = f"{self._directory}:/usr/local/bin:/usr/bin:/bin"
         return subprocess.run(["sh", "-c", script], env={"PATH": path}, check=False).returncode == 0
 
@@ -249,34 +249,36 @@ def terminal(tmp_path: Path) -> Terminal:
         ([*SURVIVORS, VOTER], {"removed", "listed", "started", "voter"}),
     ],
 )
-def test_what_the_questions_answer(terminal: Terminal, members: list[str], true: set[str]) -> None:
+def test_shell_conditions_match_the_member_list(
+    terminal: Terminal, members: list[str], true: set[str]
+) -> None:
     terminal.lists(*members)
-    questions = ["removed", "absent", "listed", "unstarted", "started", "voter"]
-    assert {question for question in questions if terminal.says(question)} == true
+    conditions = ["removed", "absent", "listed", "unstarted", "started", "voter"]
+    assert {condition for condition in conditions if terminal.succeeds(condition)} == true
 
 
 @pytest.mark.parametrize(
-    "question", ["removed", "absent", "listed", "unstarted", "started", "voter", "healthy"]
+    "condition", ["removed", "absent", "listed", "unstarted", "started", "voter", "healthy"]
 )
-def test_a_question_that_cannot_be_asked_is_not_answered_with_yes(terminal: Terminal, question: str) -> None:
+def test_condition_fails_if_kubectl_fails_or_prints_nothing(terminal: Terminal, condition: str) -> None:
     terminal.kubectl("exit 1")
-    assert not terminal.says(question)
-    terminal.kubectl("true")  # it succeeds, and says nothing
-    assert not terminal.says(question)
+    assert not terminal.succeeds(condition)
+    terminal.kubectl("true")  # it succeeds, and prints nothing
+    assert not terminal.succeeds(condition)
 
 
 def test_one_survivor_that_does_not_answer_is_enough_not_to_wipe(terminal: Terminal) -> None:
     listing = "\n".join(f"echo '{member}'" for member in SURVIVORS)
     terminal.kubectl(f'case "$*" in *kube-etcd-2*) exit 1 ;; esac\n{listing}')
-    assert not terminal.says("absent")
-    assert not terminal.says("removed")
+    assert not terminal.succeeds("absent")
+    assert not terminal.succeeds("removed")
 
 
 def test_one_survivor_that_still_lists_the_member_is_enough_not_to_wipe(terminal: Terminal) -> None:
     listing = "\n".join(f"echo '{member}'" for member in SURVIVORS)
     terminal.kubectl(f"""{listing}\ncase "$*" in *"exec kube-etcd-2"*) echo '{FAILED}' ;; esac""")
-    assert not terminal.says("absent")
-    assert not terminal.says("removed")
+    assert not terminal.succeeds("absent")
+    assert not terminal.succeeds("removed")
 
 
 @pytest.mark.parametrize(
@@ -288,12 +290,12 @@ def test_one_survivor_that_still_lists_the_member_is_enough_not_to_wipe(terminal
         ({"outcome": Outcome.LEFT_INCOMPLETE}, False),
     ],
 )
-def test_words_of_a_record_that_has_moved_on_are_not_current(
+def test_instructions_detect_that_the_record_has_changed(
     terminal: Terminal, tmp_path: Path, changes: dict[str, Any], current: bool
 ) -> None:
     (tmp_path / "record.json").write_text(record(**changes).to_data()["record.json"])
     terminal.kubectl(f"cat {tmp_path}/record.json")
-    assert terminal.says("record_is_unchanged") is current
+    assert terminal.succeeds("record_is_unchanged") is current
 
 
 @pytest.mark.parametrize(("until", "over"), [(NOW, True), (datetime(2999, 1, 1, tzinfo=UTC), False)])
@@ -302,15 +304,15 @@ def test_the_lease_of_the_last_attempt_is_waited_out(
 ) -> None:
     (tmp_path / "record.json").write_text(record(until=until).to_data()["record.json"])
     terminal.kubectl(f"cat {tmp_path}/record.json")
-    assert terminal.says("date() { echo 20260701120031; }; lease_has_ended") is over
+    assert terminal.succeeds("date() { echo 20260701120031; }; lease_has_ended") is over
 
 
-def test_a_lease_that_cannot_be_read_is_not_over(terminal: Terminal) -> None:
+def test_unreadable_lease_does_not_count_as_expired(terminal: Terminal) -> None:
     terminal.kubectl("exit 1")
-    assert not terminal.says("lease_has_ended")
+    assert not terminal.succeeds("lease_has_ended")
 
 
-def test_a_person_s_name_stays_in_the_record() -> None:
+def test_record_keeps_the_name_of_the_person_who_took_it_over() -> None:
     taken = record(taken_by_hand="ann")
     assert taken.to_data()[TAKEN_BY_HAND] == "ann"
     assert Record.from_data(taken.to_data()) == taken

@@ -1,4 +1,4 @@
-"""The commands for a person empty a real volume with the activity's script, and keep its guards."""
+"""The manual instructions empty a real directory with the activity's wipe script, including its guards."""
 
 import pytest
 

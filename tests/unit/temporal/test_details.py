@@ -1,4 +1,4 @@
-"""The page of a replacement in the Web UI: what is asked comes first, and can be copied into a shell as it is."""
+"""The page of a replacement in the Web UI: the pending question comes first, with commands that can be pasted."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ HELD = Progress(
 )
 
 
-def test_what_is_asked_comes_first_with_both_commands() -> None:
+def test_pending_question_comes_first_with_both_commands() -> None:
     page = details(ID, REQUEST, None, HELD)
     assert page.startswith("### kube-etcd-1 of user-cluster-1\n\n**Held: a person has to decide**")
     assert "> add_member: no quorum" in page
@@ -36,14 +36,14 @@ def test_what_is_asked_comes_first_with_both_commands() -> None:
     assert page.index("resolve abandon") < page.index("#### Steps")
 
 
-def test_the_steps_are_a_checklist_in_which_flags_stay_flags() -> None:
+def test_steps_are_a_checklist_with_flags_formatted_as_code() -> None:
     lines = details(ID, REQUEST, None, HELD).splitlines()
     assert "- ✔ cordon node-2: cordoned (3 attempts)" in lines
     assert "- ✘ add it: no `--quorum=2`" in lines
     assert "- … **stand guard**" in lines
 
 
-def test_the_plan_names_the_pods_that_go_and_shows_the_worst_first() -> None:
+def test_plan_names_the_evicted_pods_and_shows_refusals_first() -> None:
     plan = Plan(
         checks=[
             Check(name="fine", verdict=Verdict.OK, evidence="a|b"),
