@@ -100,7 +100,7 @@ class NodeActivities:
             while (other := await self._reserve(attempt, target)) != target.user_cluster:
                 await attempt.take_if_deferred()
                 if time.monotonic() > turn_ends:
-                    still = f"the replacement of {other} still holds node {target.node}"
+                    still = f"the replacement of {other} still has {target.node}"
                     raise ApplicationError(
                         still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
                     )
