@@ -1,7 +1,7 @@
-"""Preflight: what in the pod template keeps a new etcd member from starting, or changes the membership by itself.
+"""Preflight: finds settings in the pod template that keep a new member from starting, or that change the membership.
 
-None of it shows while the members run, because etcd reads most options only when it starts with an empty directory. So
-it would be found only after the old member is removed.
+These problems are invisible while the members run, because etcd reads most options only when it starts with an empty
+data directory. Without this check they would appear only after the old member is removed.
 """
 
 import re
@@ -15,18 +15,20 @@ from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin
 from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
 from replace_etcd.kubernetes.shapes.variables import Variable, in_template, variables_of
+from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
 
 _OPTION = re.compile(r"(?<!\S)--?([a-z][a-z0-9-]+)")
 _FORCE = re.compile(r"\s*(?<!\S)--?force-new-cluster(?![\w-])(?:=(\S+))?")
 _FORCED = "ETCD_FORCE_NEW_CLUSTER"
+_KINDS = {"initContainers": "init container", "containers": "container"}
 _TRUE = ("1", "t", "true")
 MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\s+restore\b")
 
 
 async def check_etcd_start(state: PreflightState) -> None:
-    """Check the options of etcd, and everything else that runs when a pod starts or ends."""
+    """Check etcd's options, and the scripts and hooks that run when a pod starts or stops."""
     await run_check(state, _options, _force_new_cluster, _other_membership_changes)
 
 
@@ -37,10 +39,10 @@ def _container(state: PreflightState) -> tuple[Object, str]:
 
 
 async def _options(state: PreflightState) -> None:
-    """Refuse an option that is a flag and a variable: etcd ends at once with both."""
+    """Refuse an option that is set both as a flag and as an environment variable: etcd exits at once in that case."""
     name, (container, _) = "etcd options", _container(state)
     if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in state.etcd_container["env"]):
-        state.findings.ok(name, "etcd takes them from its config file alone")
+        state.findings.ok(name, "etcd takes its options from its config file alone")
         return
     variables = variables_of(container, state.config_maps)
     twice = _set_twice(container, list(variables.found)) - _accepted(state)
@@ -59,7 +61,7 @@ async def _options(state: PreflightState) -> None:
         )
         state.findings.warn(name, evidence, _list_variables(state, variables.unread))
     else:
-        state.findings.ok(name, "none is both a flag and a variable")
+        state.findings.ok(name, "each option is set only once, as a flag or as a variable")
 
 
 def _set_twice(container: Object, variables: list[str]) -> set[str]:
@@ -69,7 +71,7 @@ def _set_twice(container: Object, variables: list[str]) -> set[str]:
 
 
 def _accepted(state: PreflightState) -> set[str]:
-    """Return the options that a running pod has twice: its script unsets the variable."""
+    """Return the options that a running pod also sets twice, which shows that its script unsets the variable."""
     accepted: set[str] = set()
     for pod in state.pods.values():
         if container_runs(pod, state.container):
@@ -100,7 +102,10 @@ def _list_variables(state: PreflightState, sources: list[str]) -> WayOut:
 
 
 def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
-    """Remove the variables, the container's last one first; not from a ConfigMap on which a running member relies."""
+    """Return the remedy that removes the duplicate variables, or the flags if a running member needs the variables.
+
+    Entries of `env` are removed from last to first, because each removal shifts the later indexes.
+    """
     found, (_, base) = state.stateful_set, _container(state)
     if needed := [name for name, each in variables.items() if each.config_map and _is_relied_on(state, name)]:
         return _remove_flags(state, needed)
@@ -121,7 +126,7 @@ def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
 
 
 def _is_relied_on(state: PreflightState, variable: str) -> bool:
-    """Whether a running pod has the option from a ConfigMap alone, which it reads again if its container restarts."""
+    """Whether a running pod gets the option only from a ConfigMap, which it reads again if its container restarts."""
     running = [pod["spec"] for pod in state.pods.values() if container_runs(pod, state.container)]
     containers = [spec["containers"][container_index(spec, state.container)] for spec in running]
     return any(
@@ -164,7 +169,7 @@ async def _force_new_cluster(state: PreflightState) -> None:
 
 
 def _unforce_config_map(state: PreflightState, origin: Origin) -> WayOut:
-    """The key of a variable stays: a container whose `configMapKeyRef` names a missing key does not start again."""
+    """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     return WayOut(
         sentence="set it to false",
@@ -183,7 +188,7 @@ def _pod_is_forced(state: PreflightState, pod: Object) -> bool:
 
 
 def _forced(container: Object) -> Iterator[tuple[str, str]]:
-    """Find the option: its place below the container, and the text there; none of a variable."""
+    """Yield each place in the container that sets `--force-new-cluster`, with its text (empty for a variable)."""
     for field in ("command", "args"):
         for position, text in enumerate(container.get(field) or []):
             match = _FORCE.search(without_comments(text))
@@ -195,7 +200,7 @@ def _forced(container: Object) -> Iterator[tuple[str, str]]:
 
 
 def _without(path: str, text: str) -> Patch:
-    """Return the operations that take the option out of a text, or remove what would be empty."""
+    """Return the patch that removes `--force-new-cluster` from an argument, or the whole argument or variable."""
     if not text:
         return kubectl_commands.removal(path, "/name", _FORCED)
     rest = _FORCE.sub("", text)
@@ -207,16 +212,16 @@ def _without(path: str, text: str) -> Patch:
 
 
 async def _other_membership_changes(state: PreflightState) -> None:
-    """Refuse a script of the pod that adds or removes members, or fills the directory: two would be at work."""
+    """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
     spec, name = state.stateful_set["spec"]["template"]["spec"], "membership"
-    found = list(membership_scripts(spec, joins_by_itself=state.joins_by_itself))
+    found = list(membership_scripts(spec, state.joining))
     if found:
         said = "; ".join(f"{what} runs `{change}`" for what, _, change in found)
         evidence = f"{said}; nobody else may change the members during the replacement"
         removable = [{"op": "remove", "path": pointer} for _, pointer, _ in reversed(found) if pointer]
         stateful_set = state.stateful_set
         way_out = WayOut(
-            sentence="take it out until the end of the replacement",
+            sentence="remove the script until the end of the replacement",
             commands=[kubectl_commands.edit_template(stateful_set, removable)]
             if removable
             else kubectl_commands.edit_by_hand(stateful_set),
@@ -225,23 +230,19 @@ async def _other_membership_changes(state: PreflightState) -> None:
         state.findings.refuse(name, evidence, way_out)
         return
     others = [container["name"] for container in spec.get("initContainers") or []]
-    evidence = "nothing in the pod template changes members"
-    if state.joins_by_itself:
-        evidence = "nothing changes members but the image, before etcd starts"
+    evidence = state.joining.membership_evidence
     state.findings.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
 
 
-def membership_scripts(spec: Object, *, joins_by_itself: bool) -> Iterator[tuple[str, str, str]]:
-    """Find the scripts that change members: what it is, the JSON pointer to remove, and the command in it.
+def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, str, str]]:
+    """Yield each script that changes members: a description, the JSON pointer to remove it, and its etcdctl command.
 
-    An init container is none of them where it is what adds the new member.
+    Init containers are skipped if the image adds the new member, because that may be their job.
     """
     base = "/spec/template/spec"
-    for field, kind in (("initContainers", "init container"), ("containers", "container")):
+    for field in joining.containers_without_member_changes:
         for index, container in enumerate(spec.get(field) or []):
-            what, pointer = f"{kind} {container['name']}", f"{base}/{field}/{index}"
-            if joins_by_itself and field == "initContainers":
-                continue
+            what, pointer = f"{_KINDS[field]} {container['name']}", f"{base}/{field}/{index}"
             if change := _change(arguments(container)):
                 yield what, pointer if field == "initContainers" else "", change
                 continue

@@ -1,15 +1,15 @@
-"""Instructions for a person with kubectl, for when Temporal is gone; the record carries them for its phase.
+"""Manual instructions to finish or roll back a replacement with kubectl, in case Temporal is unavailable. No I/O.
 
-Pure: from the record and the settings to a text that a person can follow and a shell can run
-(`replace_etcd.record.by_hand.shell`). It begins with the state of the replacement, and with what must not be done. Then
-come the remaining steps, each of which can be repeated safely.
+The record in the cluster holds the instructions for its current phase. They are a text that a person can follow and a
+shell can run (`replace_etcd.record.by_hand.shell`). The text begins with the state of the replacement and with what
+must not be done. The remaining steps follow, and each step can be repeated safely.
 """
 
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
 from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import one_line
-from replace_etcd.record.by_hand.completion import Completion
+from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
 from replace_etcd.record.by_hand.names import basics
 from replace_etcd.record.by_hand.rollback import Rollback
 from replace_etcd.record.by_hand.shell import (
@@ -23,14 +23,14 @@ from replace_etcd.settings import Settings
 
 NEVER = (
     "Until all voters have started, NEVER {edits}restart or"
-    " drain a survivor, or wipe the data of a member that a survivor lists. One more failure costs the quorum."
+    " drain a survivor, or wipe the data of a member that a survivor lists. One more failure would lose the quorum."
 )
 STATES = {
     Phase.REMOVING: "Member {id} may or may not be removed. Nothing can be rolled back; finish the replacement.",
     Phase.CLEANING: "Member {id} is removed. {cleaning}",
     Phase.ADDING: "Member {id} is removed, and its data directory is empty. {adding}",
     Phase.REJOINING: "The new member of {replica} was added. It has to start and to get in sync.",
-    Phase.RESTORING: "The new member of {replica} is a voter. Flag, strategy and budget have to be restored.",
+    Phase.RESTORING: "The new member of {replica} is a voter. The StatefulSet and its PDB have to be restored.",
     Phase.VERIFYING: "The new member of {replica} is a voter, and everything is restored, but not verified yet.",
 }
 BEFORE = (
@@ -41,10 +41,6 @@ STOPPED = (
     "The replacement has stopped here. The PodDisruptionBudget exists. Unless the last sentence says otherwise,"
     " there is no utility Pod."
 )
-STOPPED_REMOVED = (
-    "{node} is schedulable. If {replica} restarts again and again with existing, that is harmless."
-)
-STOPPED_IMAGE = "{node} is schedulable: {replica} may start, and its image may add the new member."
 STOPPED_UNKNOWN = (
     "{node} stays cordoned until it is certain that the member is removed: {replica} must not start before"
     " that."
@@ -52,7 +48,7 @@ STOPPED_UNKNOWN = (
 
 
 def instructions(record: Record, settings: Settings) -> str:
-    """Return the instructions for the record's phase."""
+    """Return the manual instructions for the record's phase, as a shell script with comments."""
     return "\n\n".join([_opening(record, settings), _state(record), numbered(_steps(record, settings))])
 
 
@@ -66,77 +62,64 @@ def _opening(record: Record, settings: Settings) -> str:
                 f"{record.replica} of {namespace}, on {record.node}, is being replaced; phase: {record.phase.value}."
             ),
             remark(
-                "If Temporal or its workers are gone, you can go on with kubectl. Lines that begin with # are"
-                " explanations, all others are commands. Paste one step at a time, and go on only when it has ended"
+                "If Temporal or its workers are gone, you can continue with kubectl. Lines that begin with # are"
+                " explanations, all others are commands. Paste one step at a time, and continue only when it has ended"
                 " without STOP or an error. Or save this text to a file, and run sh -e FILE:"
             ),
             f"#   {read} > FILE",
-            remark("Every step can be repeated safely. If workers are running, leave it to them."),
+            remark("Every step can be repeated safely. If workers are running, let them continue instead."),
         ]
     )
 
 
 def _state(record: Record) -> str:
-    """Describe the state, and what must not be done now."""
+    """Describe the state of the replacement, and what must not be done in that state."""
     furthest = _furthest(record)
-    joins_by_itself = record.target is not None and record.target.joins_by_itself
+    completion = _completion(record.target)
+    is_edited = record.target is None or record.target.edit_policy.allows_edits
     sentences = [STATES.get(furthest, BEFORE)]
     if furthest in STATES and _has_stopped(record):
-        removed = STOPPED_IMAGE if joins_by_itself else STOPPED_REMOVED
-        sentences += [STOPPED, STOPPED_UNKNOWN if furthest is Phase.REMOVING else removed]
+        sentences += [STOPPED, STOPPED_UNKNOWN if furthest is Phase.REMOVING else completion.NODE_AFTER_STOP]
     if furthest in STATES and furthest not in REJOINED:
         sentences.append(NEVER)
     facts = {
         "id": record.member_id,
         "replica": record.replica,
         "node": record.node,
-        "edits": _edits(record.target),
+        "edits": completion.EDITS_TO_KEEP if is_edited else "",
         "cleaning": "It needs a new volume next."
         if record.target is not None and record.target.volume_to_leave
         else "Its data directory has to be emptied next.",
-        "adding": "Its image adds the new member."
-        if joins_by_itself
-        else "The new member has to be added next.",
+        "adding": completion.NEXT_AFTER_WIPE,
     }
     state = [sentence.format(**facts) for sentence in sentences]
     return remark(" ".join([*state, f"Why it stopped: {one_line(record.reason)}" if record.reason else ""]))
 
 
-def _edits(target: ReplacementTarget | None) -> str:
-    """Return what must not be undone."""
-    if target is not None and target.is_reconciled:
-        return ""
-    flag = "" if target is not None and target.joins_by_itself else "set the flag back to new, "
-    return f"{flag}change updateStrategy from OnDelete, "
+def _completion(target: ReplacementTarget | None) -> type[Completion]:
+    """Choose the steps after the removal, by who adds the new member."""
+    return Completion if target is None or target.joining.workflow_adds_member else CompletionByImage
 
 
 def _steps(record: Record, settings: Settings) -> list[Step]:
     target = record.target
     if target is None or not target.survivors:
         return _without_target(record, settings)
-    furthest = _furthest(record)
-    if furthest not in PAST_THE_REMOVAL:
-        return _roll_back(Rollback(record, target, settings))
-    steps = Completion(record, target, settings)
-    if furthest in REJOINED:
-        return [*steps.begin(), steps.free_node(), *_restore(steps)]
-    return [
-        *steps.begin(),
-        *([] if target.is_reconciled else [steps.check_edit()]),
-        *_complete(steps, furthest, stopped=_has_stopped(record)),
-        steps.join(),
-        *_restore(steps),
-    ]
+    if _furthest(record) in PAST_THE_REMOVAL:
+        steps = _complete(_completion(target)(record, target, settings))
+    else:
+        steps = _roll_back(Rollback(record, target, settings))
+    return [step for step in steps if target.edit_policy.allows_edits or not step.needs_editable_objects]
 
 
 def _roll_back(steps: Rollback) -> list[Step]:
-    """Return the compensations in their order (docs/contract.md, Stop and resume, 2)."""
+    """Return the steps of a rollback, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
     return [
         *steps.begin(),
         steps.check_member_is_listed(),
         *steps.budget(),
-        *([] if steps.target.is_reconciled else [steps.restore_template()]),
-        *([] if steps.target.joins_by_itself else [steps.restore_pod()]),
+        steps.restore_template(),
+        *([steps.restore_pod()] if steps.target.joining.edits_flag else []),
         steps.delete_utility_pod(),
         steps.free_node(),
         *steps.restore_service(),
@@ -144,64 +127,48 @@ def _roll_back(steps: Rollback) -> list[Step]:
     ]
 
 
-def _complete(steps: Completion, furthest: Phase, *, stopped: bool) -> list[Step]:
-    """Return the steps from the removal to the start of the new member, without those that are certainly done.
-
-    A replacement that has stopped has uncordoned the node, and the pod may have started on the directory: it is emptied
-    again.
-    """
-    if steps.target.joins_by_itself:
-        return _leave_to_image(steps, furthest)
-    found: list[Step] = []
-    if furthest is Phase.REMOVING:
-        found.append(steps.remove())
-    if furthest in (Phase.REMOVING, Phase.CLEANING):
-        found += steps.disarm()
-    if furthest is Phase.REJOINING and not stopped:
-        found += [steps.free_node(), steps.wait_for_start()]
-    if furthest is Phase.REJOINING or (furthest is Phase.ADDING and stopped):
-        found.append(steps.remove_unstarted())
-    if furthest is not Phase.ADDING or stopped:
-        found += steps.empty_directory()
-    return [*found, steps.add(), steps.free_node()]
-
-
-def _leave_to_image(steps: Completion, furthest: Phase) -> list[Step]:
-    """Return the same where the image adds the new member, as soon as its pod may start on an empty directory.
-
-    Where that may have begun, it gets time to end: nothing is removed or wiped that has started.
-    """
-    if furthest is Phase.REMOVING:
-        found = [steps.remove(), *steps.disarm()]
-    elif furthest is Phase.CLEANING:
-        found = steps.disarm()
+def _complete(steps: Completion) -> list[Step]:
+    """Return the steps that finish a replacement whose member is, or may be, removed."""
+    furthest = _furthest(steps.record)
+    if furthest in REJOINED:
+        join = [steps.free_node()]
     else:
-        found = [steps.free_node(), steps.wait_for_start(), steps.remove_unstarted()]
-    return [*found, *steps.empty_directory(), steps.free_node()]
-
-
-def _restore(steps: Completion) -> list[Step]:
-    strategy = [] if steps.target.is_reconciled else [steps.restore_strategy()]
-    restored = [*steps.restore_flag(), *steps.budget(), *strategy, *steps.restore_service()]
-    return [*restored, *steps.delete_old_data(), *steps.end(replaced=True)]
+        join = [
+            steps.check_edit(),
+            *steps.until_start(furthest, stopped=_has_stopped(steps.record)),
+            steps.join(),
+        ]
+    return [
+        *steps.begin(),
+        *join,
+        *steps.restore_flag(),
+        *steps.budget(),
+        steps.restore_strategy(),
+        *steps.restore_service(),
+        *steps.delete_old_data(),
+        *steps.end(replaced=True),
+    ]
 
 
 def _without_target(record: Record, settings: Settings) -> list[Step]:
-    """A record of an earlier release lacks the original state: take it over, look, and ask."""
+    """Return the steps for a record of an earlier release, which lacks the original state: take over and inspect."""
     namespace = _namespace(record)
     kubectl = f"kubectl -n {quote(namespace)}"
-    names = Step("Short names for what follows. They change nothing.", basics(record, namespace, settings))
-    look = Step(
+    names = Step(
+        "Define shell functions for the following steps. This changes nothing.",
+        basics(record, namespace, settings),
+    )
+    inspect = Step(
         "This record is of an earlier release, and lacks what the next steps need. Ask the vendor's support.",
         [f"{kubectl} get pdb,statefulset,pods -o wide", f"kubectl get node {quote(record.node)}"],
-        explanation="After you have given the record back, a new run of replace-etcd continues from the state that it"
+        explanation="After you have released the record, a new run of replace-etcd continues from the state that it"
         " finds.",
     )
-    return [names, take_over(record, namespace, settings), look]
+    return [names, take_over(record, namespace, settings), inspect]
 
 
 def _namespace(record: Record) -> str:
-    """Return the user cluster; a record without pins has it only in the workflow's id, after the prefix."""
+    """Return the user cluster. A record without a target has it only in the workflow ID, after the prefix."""
     return record.target.user_cluster if record.target else record.workflow_id.partition(".")[2]
 
 
@@ -210,7 +177,7 @@ def _furthest(record: Record) -> Phase:
 
 
 def _is_listed_again(record: Record) -> bool:
-    """Whether the member is to be removed in its turn, and no other one was added for it yet."""
+    """Whether a second member has to be removed after an earlier removal, and no new member replaces it yet."""
     target = record.target
     if target is None or not target.follows_earlier_removal:
         return False
