@@ -28,7 +28,7 @@ KERNEL_SETTINGS = {
     "kernel/keys/root_maxkeys": 1_000_000,
     "kernel/keys/root_maxbytes": 25_000_000,
 }
-"""The kubelet sets these for the whole machine, unless it reads these values. So it reads them from plain files."""
+"""The kubelet would set these for the whole machine if it read other values, so plain files are mounted over them."""
 
 
 def main() -> None:
@@ -45,7 +45,7 @@ def main() -> None:
 
 
 def _enter_namespaces(roots: list[Path]) -> None:
-    """A cgroup namespace has the cgroup of its creator as its root."""
+    """Join the node's cgroups, then create its namespaces: a cgroup namespace is rooted at its creator's cgroup."""
     for root in roots:
         (root / "cgroup.procs").write_text("0")
     if ctypes.CDLL(None, use_errno=True).unshare(NEW_MOUNT | NEW_CGROUP | NEW_UTS | NEW_NETWORK) != 0:

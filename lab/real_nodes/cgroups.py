@@ -1,7 +1,7 @@
 """The cgroups of a lab with real nodes: the only part of a lab that does not end with its namespaces.
 
-A running lab holds a lock on each of its cgroups. Whoever finds a lab's cgroup without a lock removes it: the lab at
-its end, the runner after a lab that was killed, and the next lab if both were killed.
+A running lab holds a lock on each of its cgroups. An unlocked cgroup is removed by the lab when it exits, by the runner
+if the lab was killed, or by the next lab if both were killed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SYSTEM = "system"
 """The cgroup below a node's root for everything but pods: with cgroup v2, a parent may have no processes."""
 NEEDED = ("cpu", "cpuset", "memory", "pids")
 WEIGHT = 12
-"""A lab competes for the CPU like so many processes. By default a cgroup counts as one, whatever runs inside."""
+"""A lab gets the CPU share of this many processes. By default a whole cgroup gets the share of one process."""
 DEFAULT_WEIGHTS = {"cpu.shares": 1024, "cpu.weight": 100}
 POLL = 0.02
 
@@ -33,9 +33,9 @@ class Hierarchy:
 
     mount_point: Path
     controllers: str
-    """As mount options, for example `cpu,cpuacct`; empty with cgroup v2."""
+    """The controllers as mount options, for example `cpu,cpuacct`; empty with cgroup v2."""
     parent: Path
-    """The cgroup below which labs create theirs."""
+    """The cgroup below which each lab creates its own cgroup."""
 
 
 def is_unified() -> bool:
@@ -59,7 +59,7 @@ def hierarchies() -> list[Hierarchy]:
 
 
 def what_is_missing() -> str:
-    """Return one sentence about why the kubelets could not have cgroups here; empty if they can."""
+    """Return why the kubelets cannot use cgroups on this machine, or an empty string if they can."""
     found = hierarchies()
     if is_unified():
         available = (ROOT / "cgroup.subtree_control").read_text().split()
@@ -99,13 +99,13 @@ class NodeCgroups:
     roots: tuple[Path, ...]
 
     def create(self) -> None:
-        """Create them anew, as a boot does: the kubelet would wait seconds for each container of a stale cgroup."""
+        """Recreate the cgroups, as a boot does: the kubelet would wait seconds for each container of a stale cgroup."""
         for root in self.roots:
             _remove(root)
             (_create(root) / SYSTEM).mkdir()
 
     def joining(self) -> list[str]:
-        """Return the words that make the command after them start in the node's cgroups."""
+        """Return a command prefix that starts a command in the node's cgroups."""
         script = 'while [ "$1" != -- ]; do echo $$ >"$1" || exit; shift; done; shift; exec "$@"'
         return ["/bin/sh", "-c", script, "-", *(f"{root}/{SYSTEM}/cgroup.procs" for root in self.roots), "--"]
 
@@ -137,7 +137,9 @@ class LabCgroups:
         remove_abandoned()
         name = PREFIX + secrets.token_hex(4)
         for hierarchy in hierarchies():
-            with _locked(hierarchy.parent):  # or another lab could find it before it is locked
+            with _locked(
+                hierarchy.parent
+            ):  # otherwise another lab could remove the cgroup before it is locked
                 self._roots.append(_create(hierarchy.parent / name))
                 self._locks.enter_context(_locked(self._roots[-1]))
         for root in self._roots:

@@ -1,4 +1,4 @@
-"""Deletes what a scenario has left in the API, so that one lab can serve the next scenario within seconds.
+"""Deletes the API objects that a scenario left behind, so that a lab can run the next scenario within seconds.
 
 Namespaces are emptied and not deleted. The namespace controller waits five seconds before it begins, and if the lab
 finalized a namespace in its place, the controller would go on to empty the next namespace of the same name.
@@ -26,7 +26,7 @@ AT_ONCE = {"gracePeriodSeconds": 0, "propagationPolicy": "Background"}
 
 
 async def delete_workloads(client: KubeClient) -> None:
-    """Empty all namespaces but the system's; delete all volumes, storage classes and rules of admission."""
+    """Empty all but the system namespaces; delete all volumes, storage classes, admission webhooks and policies."""
     await asyncio.gather(*(_delete_all(client, path_of(resource)) for resource in CLUSTER_WIDE))
     collections = await _namespaced_collections(client)
     used = [
@@ -37,7 +37,7 @@ async def delete_workloads(client: KubeClient) -> None:
 
 
 async def _namespaced_collections(client: KubeClient) -> list[str]:
-    """The path of every kind of object that a namespace can hold, with a place for the namespace."""
+    """Return the URL path of every namespaced resource, with `{}` as the placeholder for the namespace."""
     groups = (await client.request("GET", "/apis"))["groups"]
     prefixes = ["/api/v1", *(f"/apis/{group['preferredVersion']['groupVersion']}" for group in groups)]
     served = await asyncio.gather(*(client.request("GET", prefix) for prefix in prefixes))
@@ -52,7 +52,7 @@ async def _namespaced_collections(client: KubeClient) -> list[str]:
 
 async def _empty(client: KubeClient, metadata: Json, collections: list[str]) -> None:
     name = metadata["name"]
-    # The last round is for what a controller created before it saw the deletion of its object.
+    # The last round deletes objects that a controller created before it noticed that their owner was deleted.
     for paths in (
         [path_of(resource, "", name) for resource in OWNERS],
         [collection.format(name) for collection in collections],
@@ -70,7 +70,7 @@ async def _is_gone(client: KubeClient, namespace: str) -> bool:
 
 
 async def _delete_all(client: KubeClient, path: str) -> None:
-    """Delete the objects that a collection has now; controllers create some again, the default account for one."""
+    """Delete the objects that a collection has now; controllers recreate some, such as the default ServiceAccount."""
     left: list[Json] = (await client.request("GET", path))["items"]
     doomed = {item["metadata"]["uid"] for item in left}
     while left:

@@ -1,4 +1,4 @@
-"""All real nodes of a lab, with what they share: the network, the cluster DNS and the image registry."""
+"""All real nodes of a lab, and the services that they share: the network, the cluster DNS and the image registry."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class RealNodes:
         await asyncio.gather(*(self._restore(client, node) for node in self.agents.values()))
 
     async def publish_only(self, names: Iterable[str], etcd: Path, others: Iterable[Image]) -> None:
-        """Publish the fixture's images with this etcd, and the others; no node keeps any further image."""
+        """Publish the fixture's images, built with this etcd, and `others`; remove every other image from the nodes."""
         wanted = [
             images.like_the_original(name, etcd) for name in {*names, images.UTILITY, images.PUBLIC_UTILITY}
         ]
@@ -89,7 +89,7 @@ class RealNodes:
         await asyncio.gather(*map(self._remove_outdated_images, self.agents.values()))
 
     def agent(self, node: str) -> RealNode:
-        """A node by its name."""
+        """Return the node with this name."""
         if node not in self.agents:
             raise LookupError(f"there is no node {node}; there are {', '.join(self.agents)}")
         return self.agents[node]
@@ -101,18 +101,18 @@ class RealNodes:
         return str(self._seen["pods"][namespace, pod]["status"].get("podIP", ""))
 
     def processes(self, namespace: str, pod: str, container: str) -> list[Container]:
-        """The first process of a container, if it runs."""
+        """Return the first process of a container, or an empty list if the container is not running."""
         running = (each for node in self.agents.values() for each in node.containers())
         return [
             each for each in running if (each.namespace, each.pod, each.name) == (namespace, pod, container)
         ]
 
     async def set_link(self, namespace: str, pod: str, *, up: bool) -> None:
-        """Cut a pod off from everybody, its node included, or connect it again."""
+        """Disconnect a pod from the network, even from its own node, or reconnect it."""
         await network.set_isolated(self._sandbox(namespace, pod), isolated=not up)
 
     async def partition(self, namespace: str, one: str, other: str, *, cut: bool) -> None:
-        """Let two pods not reach each other, though everybody else reaches both; or take that back."""
+        """Block or unblock the traffic between two pods; both stay reachable from everywhere else."""
         for pod, peer in ((one, other), (other, one)):
             line = f"route replace blackhole {self.address(namespace, peer)}"
             await network.ip([line if cut else "route flush type blackhole"], self._sandbox(namespace, pod))
@@ -145,7 +145,7 @@ class RealNodes:
             return is_ready(await client.find("nodes", node.name) or {})
 
         await until(ready)
-        await node.start()  # kube-proxy ends by design if its Node appears late, and counts on a restart
+        await node.start()  # kube-proxy exits by design if its Node appears late, and expects a restart
         found = (await client.get("nodes", node.name))["metadata"]
         metadata: Json = {
             part: {key: None for key in found.get(part, {}) if "kubernetes.io/" not in key}

@@ -59,7 +59,7 @@ def write(directory: Path, name: str, number: int, pki: AdminPki, server: str) -
 
 
 def _pod_network(number: int) -> Json:
-    """Routed and not bridged: Services then work between the pods of one node without br_netfilter."""
+    """Return the CNI configuration. It is routed, not bridged, so Services work within a node without br_netfilter."""
     addresses = {"type": "host-local", "subnet": str(pod_subnet(number)), "routes": [{"dst": "0.0.0.0/0"}]}
     return {"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": addresses}]}
 

@@ -25,7 +25,7 @@ class Container:
 
     @property
     def running(self) -> bool:
-        """Whether the process has not ended; a stopped process runs."""
+        """Whether the process has not exited; a process that SIGSTOP has paused counts as running."""
         return Path(f"/proc/{self.pid}/root").exists()
 
     def signal(self, number: int) -> None:

@@ -1,6 +1,6 @@
-"""Builds container images from files of this machine, since a lab downloads none.
+"""Builds container images from files of this machine, since a lab downloads no images.
 
-What matters about an image here is which programs it has: a command that needs a shell must fail in an image without.
+Tests depend only on which programs an image has: a command that needs a shell must fail in an image without a shell.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class ImageBuilder:
                 "Entrypoint": image.entrypoint or None,
                 "Cmd": ["etcd"] if image.etcd and not image.entrypoint else None,
                 "User": image.user,
-                "Labels": {"name": image.name},  # or a pod's status could name another image with the same id
+                "Labels": {"name": image.name},  # keeps the image ids distinct, for the pod's status
             },
             "rootfs": {"type": "layers", "diff_ids": [layer.digest for layer in layers]},
         }
@@ -129,7 +129,7 @@ class ImageBuilder:
 
 
 def _tools(tools: ToolSet) -> Files:
-    """The machine's programs of these names; BusyBox's own where it is asked for and installed."""
+    """Return the files of a tool set: this machine's programs, or BusyBox applets if requested and installed."""
     names = TOOLS[tools].split()
     files: dict[str, Path | str] = {
         f"/usr/bin/{name}": Path(found) for name in names if (found := shutil.which(name))
@@ -150,7 +150,7 @@ def _etcd(folder: Path | None) -> Files:
 
 
 def _libraries(programs: Iterable[Path]) -> Files:
-    """ldd fails for a script and for a static program, which need no library."""
+    """Return the shared libraries of the programs. ldd fails for scripts and static programs, which need none."""
     listed = subprocess.run(["ldd", *map(str, programs)], capture_output=True, text=True, check=False).stdout
     return {path: Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
 

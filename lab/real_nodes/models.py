@@ -1,4 +1,4 @@
-"""The requests that only a lab with real nodes takes over its control socket."""
+"""The control socket requests that only a lab with real nodes accepts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Literal
 from pydantic import BaseModel, ConfigDict
 
 ToolSet = Literal["none", "sh", "busybox", "debian"]
-"""No program; a shell alone; a shell and the utilities of Alpine; bash and the GNU utilities."""
+"""The programs in an image: none, only a shell, a shell with Alpine's utilities, or bash with the GNU utilities."""
 
 
 class Image(BaseModel):
@@ -27,7 +27,7 @@ class Image(BaseModel):
 
 
 class Reset(BaseModel):
-    """How the next user cluster differs from the one with which the lab was started."""
+    """A request to recreate the user cluster, with its differences from the options that the lab was started with."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 

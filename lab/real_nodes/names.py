@@ -13,7 +13,7 @@ Objects = dict[tuple[str, str], Json]
 
 
 class ClusterNames:
-    """Resolves names from objects that somebody else keeps up to date."""
+    """Resolves DNS names from Services and EndpointSlices that the caller keeps up to date."""
 
     def __init__(self, services: Objects, endpoint_slices: Objects) -> None:
         self._services = services
@@ -24,12 +24,12 @@ class ClusterNames:
         return [address for known, address, _ in self._records() if known == name] or None
 
     def names(self, reverse_name: str, _asker: str) -> list[str] | None:
-        """The names of an address; etcd checks a peer's wildcard certificate by them."""
+        """Answer a reverse lookup; etcd uses the names to verify a peer's wildcard certificate."""
         wanted = address_of_reverse_name(reverse_name)
         return [name for name, address, own in self._records() if own and address == wanted] or None
 
     def _records(self) -> Iterator[tuple[str, str, bool]]:
-        """Every name with an address, and whether the name stands for this address alone."""
+        """Yield each record as its name, its address, and whether the name belongs to this address alone."""
         for (namespace, name), service in self._services.items():
             domain = f"{name}.{namespace}.svc.{CLUSTER_DOMAIN}"
             address = service["spec"].get("clusterIP")
@@ -41,7 +41,7 @@ class ClusterNames:
                 yield domain, address, True
 
     def _endpoints(self, namespace: str, service: str) -> Iterator[tuple[str, str]]:
-        """The controller reports every endpoint as ready if the Service has `publishNotReadyAddresses`."""
+        """Yield host name and address of each ready endpoint; with `publishNotReadyAddresses` all count as ready."""
         for (where, _), part in self._endpoint_slices.items():
             owner = part["metadata"].get("labels", {}).get("kubernetes.io/service-name")
             if (where, owner) != (namespace, service):

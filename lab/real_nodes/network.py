@@ -18,7 +18,7 @@ GATEWAY = str(NODE_NETWORK[1])
 
 
 def node_address(number: int) -> str:
-    """The address of the node with this number, from 1."""
+    """The address of the node with this number; numbers start at 1."""
     return str(NODE_NETWORK[10 + number])
 
 
@@ -28,7 +28,7 @@ def pod_subnet(number: int) -> IPv4Network:
 
 
 async def create_bridge(nodes: int) -> None:
-    """Create the bridge, and the lab's routes to the pods of so many nodes."""
+    """Create the bridge, and the lab's routes to the pod subnet of each node."""
     await ip(
         [
             "link set lo up",
@@ -60,7 +60,7 @@ async def connect(number: int, nodes: int, pid: int) -> None:
 
 
 async def disconnect(number: int) -> None:
-    """Remove a node's link, so that its peers see silence and no closed connections."""
+    """Remove a node's link, so that its peers' packets are lost and their connections are not closed."""
     with suppress(commands.CommandFailed):  # the node was never connected
         await ip([f"link del node{number}"])
 
@@ -87,5 +87,5 @@ def _route_to_pods(number: int) -> str:
 
 
 def _hardware_address(number: int) -> str:
-    """Fixed, so that the neighbours' ARP caches are still right after a node was turned on again."""
+    """Return a fixed MAC address, so that the other nodes' ARP caches stay valid when a node is turned on again."""
     return f"02:00:00:00:00:{number + 1:02x}"

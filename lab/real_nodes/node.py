@@ -22,7 +22,7 @@ from lab.real_nodes.containers import Container, running_containers
 
 
 class RealNode:
-    """A machine that can lose its power, and whose kubelet can be stopped or frozen while its pods run on."""
+    """A node that can lose power, and whose kubelet can be stopped or frozen while its pods keep running."""
 
     def __init__(self, number: int, of: int, disk: Path, cgroups: NodeCgroups) -> None:
         self.name = disk.name
@@ -57,11 +57,11 @@ class RealNode:
         mount("none", volumes, None, MS_SHARED)
 
     def path(self, on_node: Path | str) -> Path:
-        """Where the lab finds a path of the node's own directories."""
+        """Translate a path in the node's own directories to the path at which the lab can access it."""
         return self.disk / str(on_node).lstrip("/")
 
     async def start(self) -> None:
-        """Turn the node on, and start or thaw whatever does not run on it."""
+        """Turn the node on, and start or resume each component that is stopped or frozen."""
         if self.off:
             await self._boot()
         for component in self._components.values():
@@ -76,12 +76,12 @@ class RealNode:
             await self._components["kubelet"].kill()
 
     async def freeze(self) -> None:
-        """Let the kubelet hang."""
+        """Pause the kubelet, so that it appears to hang."""
         if not self.off:
             self._components["kubelet"].pause()
 
     async def lose_power(self) -> None:
-        """End every process of the node at once, without a word to anybody."""
+        """Simulate a power loss: disconnect the node, then kill all its processes at once."""
         first, self._first = self._first, None
         await network.disconnect(self._number)
         await self._cgroups.kill()
@@ -92,17 +92,17 @@ class RealNode:
     async def run(self, *argv: str) -> str:
         """Run a command on the node as root, and return its output."""
         try:
-            return await commands.run(*self._entering(), *argv)
+            return await commands.run(*self._command_prefix(), *argv)
         except commands.CommandFailed as error:
-            said = str(error).removeprefix(" ".join(self._entering()))
-            raise commands.CommandFailed(f"{self.name}:{said}") from None
+            message = str(error).removeprefix(" ".join(self._command_prefix()))
+            raise commands.CommandFailed(f"{self.name}:{message}") from None
 
     def containers(self) -> list[Container]:
         """The containers that run now, the pods' sandboxes included."""
         return [] if self.off else running_containers(self.path("/run"))
 
     def check(self) -> None:
-        """Raise an error with the end of its log if containerd or the kubelet has ended."""
+        """If containerd or the kubelet has exited, raise an error that quotes the end of its log."""
         for component in (self._components["containerd"], self._components["kubelet"]):
             if not component.running:
                 raise commands.CommandFailed(
@@ -136,7 +136,7 @@ class RealNode:
             raise commands.CommandFailed(f"{self.name} did not boot: {reason}")
         self._first = first
         self._components = {
-            name: Component(name, [*self._entering(), *argv], directory=self.path("/var/log"))
+            name: Component(name, [*self._command_prefix(), *argv], directory=self.path("/var/log"))
             for name, argv in self._commands().items()
         }
         await network.connect(self._number, self._nodes, first.pid)
@@ -153,8 +153,8 @@ class RealNode:
             "kube-proxy": [f"{PROGRAMS}/kube-proxy", f"--config={CONFIGURATION}/kube-proxy.json"],
         }
 
-    def _entering(self) -> list[str]:
-        """The words that run a command on the node, without the caller's variables: a proxy's, for example."""
+    def _command_prefix(self) -> list[str]:
+        """Return a command prefix that runs a command on the node, without the caller's environment (e.g. a proxy)."""
         if self._first is None:
             raise LookupError(f"{self.name} is turned off")
         namespaces = ("--mount", "--net", "--uts", "--cgroup", f"--target={self._first.pid}")

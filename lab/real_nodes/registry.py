@@ -1,7 +1,7 @@
-"""The image registry of a lab, which stands for every registry host that one of its images names.
+"""The image registry of a lab, which acts as every registry host that occurs in the name of a published image.
 
-The nodes really pull, so `imagePullPolicy` works, and an image that is not published ends in ImagePullBackOff with
-containerd's own words: "not found" for a host that the lab stands for, "no such host" for any other.
+The nodes really pull, so `imagePullPolicy` works, and an unpublished image ends in ImagePullBackOff with containerd's
+own error: "not found" for a host that the lab serves, "no such host" for any other host.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Registry:
         self.hosts = directory / "hosts"
         """containerd's `config_path`, which it reads again for each pull."""
         self.digests: dict[str, str] = {}
-        """The manifest of each published image, by its full name."""
+        """The manifest digest of each published image, by the image's full name."""
         self._builder = ImageBuilder(directory / "blobs")
         self._runner: web.AppRunner | None = None
 

@@ -1,4 +1,4 @@
-"""Checks that this machine can run real nodes, so that a missing part is one sentence and not a kubelet's log."""
+"""Checks that this machine can run real nodes, so that a missing requirement is reported before a kubelet fails."""
 
 from __future__ import annotations
 
