@@ -1,4 +1,4 @@
-"""Puts a lab together inside its namespaces: control plane, nodes, user cluster, writers, faults, judge."""
+"""Assembles a lab inside its namespaces: control plane, nodes, user cluster, writers, faults and judge."""
 
 from __future__ import annotations
 
@@ -65,20 +65,20 @@ class AdminCluster:
         self._progress = progress
         self._stack = AsyncExitStack()
         self._of_user_cluster = AsyncExitStack()
-        """What ends with the user cluster: its writers, its history and its controller."""
+        """The parts that are stopped with the user cluster: its writers, its history and its controller."""
         self._before: ObjectsView | None = None
         self.failed: str | None = None
         self.fault: Fault | None = None
 
     @property
     def real_nodes(self) -> RealNodes:
-        """The nodes, for a request that simulated nodes cannot serve."""
+        """Return the real nodes; raise LookupError if this lab has simulated nodes."""
         if not isinstance(self.nodes, RealNodes):
             raise LookupError("this lab has simulated nodes; start it with --nodes real")  # noqa: TRY004
         return self.nodes
 
     async def start(self) -> None:
-        """Bring everything up; it is whole when this returns."""
+        """Start every part of the lab, and return when the user cluster is healthy."""
         await self.nodes.prepare()
         self._stack.push_async_callback(self.control_plane.stop)
         _, objects = await asyncio.gather(self.control_plane.start(), self._objects(Reset()))
@@ -86,7 +86,7 @@ class AdminCluster:
         self.client = await self._stack.enter_async_context(
             KubeClient.from_kubeconfig(self.control_plane.kubeconfig)
         )
-        self._stack.push_async_callback(self.nodes.stop)  # also for a start that is broken off in the middle
+        self._stack.push_async_callback(self.nodes.stop)  # also runs if the start is interrupted
         self._stack.push_async_callback(self._of_user_cluster.aclose)
         without_controller = nodes(self.options.members) if isinstance(self.nodes, Nodes) else ()
         await asyncio.gather(
@@ -98,11 +98,11 @@ class AdminCluster:
             self.nodes.pace.like_a_cluster()
 
     async def stop(self) -> None:
-        """End what has an end of its own; the namespaces take the rest."""
+        """Stop the parts that need an explicit shutdown; all other processes end with the lab's namespaces."""
         await self._stack.aclose()
 
     async def reset(self, wanted: Reset) -> None:
-        """Replace the user cluster by a new and healthy one on the same real nodes; the judge begins anew."""
+        """Replace the user cluster with a new, healthy one on the same real nodes, and discard the judge's history."""
         real_nodes = self.real_nodes
         options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
         self.options, self.shape = options, fixture.facts_of(options)
@@ -122,7 +122,7 @@ class AdminCluster:
         try:
             objects.stateful_set = jsonpatch.apply_patch(objects.stateful_set, wanted.patch)
         except (jsonpatch.JsonPatchException, jsonpatch.JsonPointerException) as error:
-            raise ValueError(f"the patch does not fit the StatefulSet: {error}") from error
+            raise ValueError(f"the patch cannot be applied to the StatefulSet: {error}") from error
         return objects
 
     async def _start_user_cluster(self, objects: Objects) -> None:
@@ -165,7 +165,7 @@ class AdminCluster:
             await self.client.create("persistentvolumes", spare_volume(self.shape.hostname_of(node), name))
 
     def _create_disk(self, node: str, name: str) -> None:
-        """A real kubelet does not create the directory of a local volume."""
+        """Create the directory of a local volume, which a real kubelet does not do."""
         if isinstance(self.nodes, RealNodes):
             self.nodes.agent(node).path(disk_of(name)).mkdir(parents=True)
 
@@ -190,7 +190,7 @@ class AdminCluster:
         return address
 
     async def destroy(self, replica: str, fault: Fault) -> str:
-        """Break a member, or the leader whoever it is; return its name."""
+        """Break the named replica, or the current leader if the name is `leader`; return the replica's name."""
         name = (await observe.etcd(self.gateway, self.replicas)).leader if replica == "leader" else replica
         if name not in self.replicas:
             raise LookupError(f"there is no replica {name}; there are {', '.join(self.replicas)} and leader")
@@ -199,7 +199,7 @@ class AdminCluster:
         return name
 
     async def status(self) -> LabStatus:
-        """The lab at a glance."""
+        """Return a summary of the lab's current state."""
         etcd, pods, nodes = await asyncio.gather(
             observe.etcd(self.gateway, self.replicas),
             observe.pods(self.client),
@@ -220,7 +220,7 @@ class AdminCluster:
         )
 
     async def report(self) -> LabReport:
-        """The judgement; writers should have been stopped, or what they write meanwhile is not judged."""
+        """Return the judge's report. Stop the writers first: writes made during the call are not judged."""
         assert self._before is not None  # noqa: S101 - the lab has started
         after = await observe.objects(self.client, self.shape)
         etcd = await observe.etcd(self.gateway, self.replicas)
@@ -239,11 +239,11 @@ class AdminCluster:
         )
 
     async def members(self) -> list[Member]:
-        """The member list as it is now, by a quorum's word; empty while there is none."""
+        """Return the current member list, confirmed by a quorum; empty while there is no quorum."""
         return await observe.members_now(self.gateway, self.replicas)
 
     async def evidence(self) -> Evidence:
-        """Everything that a judgement rests on; writers should have been stopped."""
+        """Return the observations that a judgement is based on. Stop the writers first."""
         read, members = await asyncio.gather(self._keys(), self.members())
         return Evidence(
             acknowledged=sorted(self.workload.ledger.acknowledged),
@@ -263,7 +263,9 @@ class AdminCluster:
         return dict(zip(self.replicas, read, strict=True))
 
     async def _judgement(self) -> Judgement:
-        acknowledged = set(self.workload.ledger.acknowledged)  # before the look: writers may be at it still
+        acknowledged = set(
+            self.workload.ledger.acknowledged
+        )  # copied before reading etcd: writers may still run
         read = await self._keys()
         return judge.judge(
             acknowledged=acknowledged,
@@ -277,7 +279,7 @@ class AdminCluster:
 
 
 def node_labels(options: LabOptions) -> dict[str, str]:
-    """The labels of every node; `{node}` stands for its name."""
+    """Return the labels of every node; `{node}` is the placeholder for the node's name."""
     return {**NODE_LABELS, "kubernetes.io/hostname": fixture.facts_of(options).hostname}
 
 
@@ -289,7 +291,7 @@ def etcd_pki(options: LabOptions, directory: Path) -> EtcdPki | HostedPki:
 
 
 def control_plane(options: LabOptions, directory: Path, pki: AdminPki) -> ControlPlane:
-    """The control plane that the options ask for, at a fixed port: the network namespace is the lab's alone."""
+    """Build the selected control plane. Its port is fixed, since the lab has its own network namespace."""
     if "real" in (options.kubernetes, options.nodes):
         return RealControlPlane(
             directory,

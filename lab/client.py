@@ -1,4 +1,4 @@
-"""How the demo, the tests and the commands talk to a running lab: its control socket as typed methods."""
+"""The client of a running lab's control socket, used by the demo, the tests and the commands."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RESET_TIMEOUT = aiohttp.ClientTimeout(total=300)
 
 
 class LabError(Exception):
-    """The lab could not be started, could not be reached, or refused; one sentence for people."""
+    """The lab could not be started or reached, or it rejected a request. The message is meant for the user."""
 
 
 class LabClient:
@@ -30,13 +30,13 @@ class LabClient:
     - `await destroy("kube-etcd-1" | "leader", fault) -> str`: breaks a member, returns its name when it took effect
     - `await report() -> LabReport`: the judgement; lost writes, restarts of survivors, seconds without PDB, state
       of PDB, flag, strategy and nodes, members
-    - `await set_agent("node-2", running=False)`: the kubelet dies, its pods run on; `frozen=True`: it hangs
+    - `await set_agent("node-2", running=False)`: the kubelet dies, its pods keep running; `frozen=True`: it hangs
     - `await power_off("node-2")`, `await power_on("node-2")`: the machine, with every pod on it
     - `await set_link("kube-etcd-1", up=False)`: a network partition around one pod
-    - `await set_partition("kube-etcd-0", "kube-etcd-1", cut=True)`: these two do not reach each other
+    - `await set_partition("kube-etcd-0", "kube-etcd-1", cut=True)`: blocks traffic between the two pods
     - `await signal_member("kube-etcd-1", "kill" | "term" | "stop" | "cont")`
     - `await control_plane("kill" | "pause" | "resume" | "start")`: the API server
-    - `await evidence()`: what a judge of one's own needs
+    - `await evidence()`: the raw observations, for a caller that judges them itself
 
     With real nodes also `reset`, `publish_image`, `withdraw_image`, `set_image` and `run_on_node`.
     """
@@ -60,7 +60,7 @@ class LabClient:
         await self.close()
 
     async def close(self) -> None:
-        """Close the connections; the lab goes on."""
+        """Close the connections; the lab keeps running."""
         if self._session is not None:
             await self._session.close()
             self._session = None
@@ -69,15 +69,15 @@ class LabClient:
             self._folder = None
 
     async def status(self) -> LabStatus:
-        """The lab at a glance."""
+        """Return a summary of the lab's current state."""
         return LabStatus.model_validate(await self._call("GET", "status"))
 
     async def report(self) -> LabReport:
-        """The judgement of what happened since the lab was whole."""
+        """Return the judge's report on everything that happened since the lab became healthy."""
         return LabReport.model_validate(await self._call("GET", "report"))
 
     async def evidence(self) -> Evidence:
-        """What a judge of one's own needs; stop the writers first."""
+        """Return the raw observations, for a caller that judges them itself. Stop the writers first."""
         return Evidence.model_validate(await self._call("GET", "evidence"))
 
     async def members(self) -> list[Member]:
@@ -90,11 +90,11 @@ class LabClient:
         return str(answer["replica"])
 
     async def start_traffic(self, writers: int = 1) -> None:
-        """Write to etcd without a pause."""
+        """Start writing to etcd continuously."""
         await self._call("POST", "traffic/start", {"writers": writers})
 
     async def stop_traffic(self) -> TrafficReport:
-        """Stop the writers and say what they saw."""
+        """Stop the writers and return their statistics."""
         return TrafficReport.model_validate(await self._call("POST", "traffic/stop", {}))
 
     async def set_agent(self, node: str, *, running: bool, frozen: bool = False) -> None:
@@ -102,7 +102,7 @@ class LabClient:
         await self._call("POST", f"nodes/{node}/agent", {"running": running, "frozen": frozen})
 
     async def power_off(self, node: str) -> None:
-        """Let a machine die, with every pod on it."""
+        """Simulate a power loss of a node, which kills every pod on it."""
         await self._call("POST", f"nodes/{node}/agent", {"running": False, "off": True})
 
     async def power_on(self, node: str) -> None:
@@ -110,13 +110,13 @@ class LabClient:
         await self.set_agent(node, running=True)
 
     async def set_link(self, pod: str, *, up: bool, namespace: str = "user-cluster-1") -> None:
-        """Cut a pod off the network, or connect it again."""
+        """Disconnect a pod from the network, or reconnect it."""
         await self._call("POST", f"pods/{namespace}/{pod}/link", {"up": up})
 
     async def set_partition(
         self, one: str, other: str, *, cut: bool, namespace: str = "user-cluster-1"
     ) -> None:
-        """Cut two pods off from each other only; without `cut` both reach everybody again."""
+        """Block the traffic between two pods only; with `cut=False`, remove all such blocks from both pods."""
         body = {"between": [one, other], "cut": cut, "namespace": namespace}
         await self._call("POST", "partition", body)
 
@@ -180,7 +180,7 @@ class LabClient:
         return answer
 
     def _connected(self) -> aiohttp.ClientSession:
-        """The session; the socket is named relative to its folder, as a Unix socket's path may be short only."""
+        """Return the HTTP session. The socket's path is relative to its folder, as Unix socket paths must be short."""
         if self._session is None:
             self._folder = os.open(self.layout.directory, os.O_PATH | os.O_DIRECTORY)
             path = f"/proc/self/fd/{self._folder}/{self.layout.control_socket.name}"

@@ -1,4 +1,4 @@
-"""The lab's control socket: what may be done to a running lab, as a small HTTP API over a Unix socket.
+"""The lab's control socket: a small HTTP API over a Unix socket to inspect a running lab and to inject faults.
 
 GET /status, /report, /evidence, /members; POST /faults, /traffic/start, /traffic/stop, /nodes/NAME/agent,
 /pods/NAMESPACE/NAME/link, /pods/NAMESPACE/NAME/fault, /partition, /members/NAME/signal, /members/NAME/etcd/PATH,
@@ -59,13 +59,13 @@ class CommandRequest(BaseModel):
 
 
 class TrafficRequest(BaseModel):
-    """How many writers."""
+    """The number of concurrent writers to start."""
 
     writers: int = 1
 
 
 class AgentRequest(BaseModel):
-    """Whether the node's agent should run; if not, whether it hangs, or the whole machine is off."""
+    """The wanted state of a node's agent: running, stopped or frozen, or the whole node turned off."""
 
     running: bool
     frozen: bool = False
@@ -79,7 +79,7 @@ class LinkRequest(BaseModel):
 
 
 class PartitionRequest(BaseModel):
-    """Two pods, and whether they reach each other."""
+    """Two pods, and whether the traffic between them is blocked."""
 
     between: tuple[str, str]
     cut: bool
@@ -87,13 +87,13 @@ class PartitionRequest(BaseModel):
 
 
 class SignalRequest(BaseModel):
-    """kill, term, stop or cont."""
+    """The signal to send to a member's process: kill, term, stop or cont."""
 
     signal: str
 
 
 class ComponentRequest(BaseModel):
-    """What to do with a process of the control plane; `start` returns when the API server answers, if that runs."""
+    """An action on a control plane process. `start` waits for an answer from the API server, if that is running."""
 
     action: Literal["kill", "pause", "resume", "start"]
 
@@ -103,7 +103,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @web.middleware
 async def errors_as_sentences(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Whoever asks for something that is not there learns what is."""
+    """Turn the errors of a request into a JSON response that holds the error's message."""
     try:
         return await handler(request)
     except (LookupError, UnknownPod) as error:
@@ -113,7 +113,7 @@ async def errors_as_sentences(request: web.Request, handler: Handler) -> web.Str
 
 
 class ControlApi:
-    """Serves one lab."""
+    """The HTTP handlers of one lab's control socket."""
 
     def __init__(self, cluster: AdminCluster) -> None:
         self._cluster = cluster
@@ -150,7 +150,7 @@ class ControlApi:
         await web.UnixSite(self._runner, str(path)).start()
 
     async def stop(self) -> None:
-        """Stop listening; the socket's file goes with it."""
+        """Stop listening and remove the socket file."""
         if self._runner is not None:
             await self._runner.cleanup()
 

@@ -1,7 +1,7 @@
-"""Talks to single members of the user cluster's etcd over its JSON gateway, with mutual TLS.
+"""A client for individual members of the user cluster's etcd, over etcd's JSON gateway with mutual TLS.
 
-The lab has its own way to etcd, so that a judgement never depends on the code that is judged. Members are reached
-at their pod's current address, under the name that their certificate carries.
+The lab has its own etcd client so that a judgement never depends on the code under test. Members are reached at their
+pod's current address, under the name in their certificate.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ Locate = Callable[[str], str]
 
 
 class Unreachable(Exception):
-    """No answer, so that nobody knows whether a change was made."""
+    """The member did not answer, so it is unknown whether the request took effect."""
 
 
 class NotSent(Exception):
-    """The member could not be connected to, so that no change was made."""
+    """The connection to the member failed, so the request had no effect."""
 
 
 class Refused(Exception):
@@ -42,19 +42,19 @@ LOGIN_SECONDS = 5.0
 
 @dataclass(frozen=True)
 class Login:
-    """The lab's own user where authentication is on: the JSON gateway takes no certificate for one."""
+    """The lab's etcd user and password: with authentication on, the JSON gateway accepts no certificate as a user."""
 
     name: str = "lab"
     password: str = field(default_factory=lambda: secrets.token_hex(8), repr=False)
 
 
 def encode(text: str) -> str:
-    """The gateway's form of bytes."""
+    """Encode a key or a value in base64, as the gateway requires."""
     return base64.b64encode(text.encode()).decode()
 
 
 def decode(text: str) -> str:
-    """Text of the gateway's form of bytes."""
+    """Decode a base64 key or value from the gateway into text."""
     return base64.b64decode(text).decode()
 
 
@@ -83,7 +83,7 @@ class EtcdGateway:
             self._session = None
 
     async def call(self, replica: str, path: str, body: Json | None = None, *, timeout: float = 2.0) -> Json:
-        """One request to one member, again with a new token where it wants one."""
+        """Send one request to one member; log in and retry if the member requires a new token."""
         try:
             return await self._post(replica, path, body, timeout)
         except Refused as refusal:
@@ -123,7 +123,7 @@ class EtcdGateway:
         return int(answer["header"]["revision"])
 
     async def keys(self, replica: str, prefix: str, page: int = 5000) -> tuple[set[str], int]:
-        """Every key of a prefix as this member alone has it, and the revision it has reached."""
+        """Read all keys with a prefix from this member's local store, and the revision that the member has reached."""
         found: set[str] = set()
         first, end = prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1)
         while True:
@@ -146,7 +146,7 @@ class EtcdGateway:
         return await self.call(replica, "maintenance/status", timeout=1.0)
 
     async def serves(self, replica: str) -> bool:
-        """Whether the member takes writes: it answers, has a leader, and is no learner."""
+        """Whether the member can accept writes: it answers, has a leader, and is not a learner."""
         try:
             status = await self.status(replica)
         except (NotSent, Refused, Unreachable):
@@ -154,7 +154,7 @@ class EtcdGateway:
         return status.get("leader", "0") != "0" and not status.get("isLearner")
 
     async def members(self, replica: str, *, linearizable: bool = False) -> list[Json]:
-        """The member list as this member answers it; ids as hexadecimal text. Linearizable from 3.5 on."""
+        """Return this member's member list, with hexadecimal ids. The read is linearizable since etcd 3.5."""
         body = {"linearizable": True} if linearizable else {}
         answer = await self.call(replica, "cluster/member/list", body)
         return [

@@ -1,4 +1,4 @@
-"""What the etcd of a lab can do, where releases differ."""
+"""Detects the features of the lab's etcd that differ between etcd releases."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from pathlib import Path
 from lab.nodes import commands
 
 LIVEZ_SINCE = {(3, 4): 29, (3, 5): 11}
-"""The patch release of a series that brought /livez and /readyz; later series have always had them."""
+"""The first patch release of each series that has /livez and /readyz; later series have always had them."""
 
 
 @dataclass(frozen=True)
 class EtcdRelease:
-    """One program."""
+    """The features of one etcd binary."""
 
     flags: tuple[str, ...]
-    """What makes a lab fast without changing what is shown."""
+    """The flags that make a lab faster without changing the behaviour under test."""
     has_livez: bool
 
 
 async def read_release(program: Path) -> EtcdRelease:
-    """Ask the program itself."""
+    """Run the etcd binary to find out which features it has."""
     text = await commands.run(str(program), "--help")
     version = await commands.run(str(program), "--version")
     return EtcdRelease(("--unsafe-no-fsync",) if "--unsafe-no-fsync" in text else (), has_livez(version))

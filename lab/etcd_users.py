@@ -1,4 +1,4 @@
-"""Turns on etcd's authentication, as a hosted control plane does after the members have found each other."""
+"""Enables etcd's authentication, as a hosted control plane does after the members have formed a cluster."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ ROOT = "root"
 async def enable_authentication(
     gateway: EtcdGateway, replica: str, login: Login, root_password: str = ""
 ) -> None:
-    """Make the user root, known by its certificate alone or by a password, and the lab's own with the same role."""
+    """Create the user root (with a password, or certificate-only) and the lab's own user, both with the role root."""
     root = {"password": root_password} if root_password else {"options": {"no_password": True}}
     await gateway.call(replica, "auth/role/add", {"name": ROOT})
     await gateway.call(replica, "auth/user/add", {"name": ROOT, **root})

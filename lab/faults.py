@@ -1,7 +1,7 @@
-"""Destroys one member of the user cluster's etcd, in the four ways of the facts.
+"""Injects the faults that destroy one member of the user cluster's etcd.
 
-Each returns when it has taken effect. A process is stopped before its files are touched: a running etcd would write
-over the damage, and the node agent would start it again between the kill and the deletion.
+Each call returns when the fault has taken effect. A process is paused before its files are touched: a running etcd
+would overwrite the damage, and the node agent would restart a killed etcd before its files were deleted.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ DAMAGE: dict[Fault, Callable[[Path], None]] = {
 
 
 class Faults:
-    """Breaks members; it knows the nodes' disks and processes, and asks the API only whether it shows."""
+    """Breaks members directly on the nodes' disks and processes; the API is only read, to see the fault take effect."""
 
     def __init__(self, nodes: Nodes | RealNodes, disks: Path, client: KubeClient, shape: Facts) -> None:
         self._nodes = nodes
@@ -67,10 +67,10 @@ class Faults:
         self._client = client
 
     async def destroy(self, replica: str, fault: Fault) -> None:
-        """Break one member for good."""
+        """Break one member permanently."""
         await _damage(self.processes(replica), self.data_directory(replica), fault)
         if fault != "hang":
-            await self._shows(NAMESPACE, replica, self._shape.container)
+            await self._until_not_ready(NAMESPACE, replica, self._shape.container)
 
     async def destroy_other(
         self, namespace: str, pod: str, container: str, directory: str, fault: Fault
@@ -81,7 +81,7 @@ class Faults:
             raise LookupError(f"the container {container} of {namespace}/{pod} is not running")
         await _damage(processes, Path(f"/proc/{processes[0].pid}/root{directory}"), fault)
         if fault != "hang":
-            await self._shows(namespace, pod, container)
+            await self._until_not_ready(namespace, pod, container)
 
     def processes(self, replica: str) -> Sequence[Process | Container]:
         """The member's process, if it runs."""
@@ -94,7 +94,7 @@ class Faults:
         return [process] if process is not None and process.running else []
 
     async def set_link(self, namespace: str, pod: str, *, up: bool) -> None:
-        """Cut a pod off the network, or connect it again."""
+        """Disconnect a pod from the network, or reconnect it."""
         if isinstance(self._nodes, RealNodes):
             await self._nodes.set_link(namespace, pod, up=up)
         else:
@@ -102,14 +102,14 @@ class Faults:
             await runtime.set_link(record, up=up)
 
     def data_directory(self, replica: str) -> Path:
-        """The member's disk on its node."""
+        """Return the path of the member's data directory on its node's disk."""
         disk: Path = self._disks / "nodes" / node_of(replica) / disk_of(replica).lstrip("/")
         if self._shape.network_disks:
             disk = self._disks / "network-disks" / replica
         return disk / self._shape.data(replica)
 
-    async def _shows(self, namespace: str, name: str, container: str) -> None:
-        """Until the API shows that the pod is not Ready."""
+    async def _until_not_ready(self, namespace: str, name: str, container: str) -> None:
+        """Wait until the API reports that the pod is not Ready."""
 
         async def not_ready() -> bool:
             pod = await self._client.get("pods", name, namespace)

@@ -1,6 +1,6 @@
-"""Remembers what happened to the user cluster's pods and its PodDisruptionBudget, by watching the API.
+"""Records what happens to the user cluster's pods and its PodDisruptionBudget, by watching the API.
 
-The judge asks afterwards; what came and went in between would be missed by looking only at the end.
+The judge reads the history afterwards; the final state alone would not show temporary changes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ def restart_count(pod: Json) -> int:
 
 
 class History:
-    """Two watches; it starts when the lab is whole and goes on until its end."""
+    """Watches the pods and the PodDisruptionBudget from the moment the lab is healthy until the lab stops."""
 
     def __init__(
         self, client: KubeClient, replicas: Collection[str], budget: str = DISRUPTION_BUDGET
@@ -34,12 +34,12 @@ class History:
         self.presences: list[Presence] = []
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start the watches."""
         for resource, take in (("pods", self._pod), ("poddisruptionbudgets", self._budget)):
             self._tasks.append(asyncio.create_task(self._client.follow(resource, NAMESPACE, take)))
 
     async def stop(self) -> None:
-        """End the watches."""
+        """Stop the watches."""
         await cancelled(*self._tasks)
 
     def _pod(self, kind: str, pod: Json) -> None:

@@ -1,7 +1,7 @@
-"""The first process of a lab's PID namespace: when it ends, the kernel ends every other process of the lab.
+"""The first process of a lab's PID namespace: when it exits, the kernel kills every other process of the lab.
 
-It starts the supervisor, reaps orphans, and ends with the supervisor, or some seconds after the runner's end of the
-lifeline has closed, which also happens when the runner is killed. It imports nothing of the lab.
+It starts the supervisor and reaps orphans. It exits with the supervisor, or a few seconds after the runner has closed
+its end of the lifeline, a pipe that also closes when the runner is killed. It imports no other lab module.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def _watch(supervisor: int, lifeline: int, wake_up: int) -> int:
 
 
 def _reap(supervisor: int) -> int | None:
-    """Reap whoever has ended; return the supervisor's exit code if it was among them."""
+    """Reap every child that has exited; return the supervisor's exit code if the supervisor was among them."""
     result = None
     while True:
         try:

@@ -1,7 +1,7 @@
-"""Judges an operation by what is left of the writes, the pods and the protection of the user cluster.
+"""Judges an operation by lost writes, restarts of survivors, and the time without a PodDisruptionBudget.
 
-Pure functions over what was seen; they have tests of their own with good and bad stories (tests/lab/test_judge.py),
-since a judge that never failed is not to be trusted.
+These are pure functions of the observations. They are tested with passing and failing scenarios
+(tests/lab/test_judge.py), since a judge that has never reported a failure cannot be trusted.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from lab.models import Judgement
 
 @dataclass(frozen=True)
 class Sighting:
-    """A pod as it was seen at one moment: which object, how often its containers had been restarted, its end."""
+    """One observation of a pod: its identity, its restart count, and whether it was deleted."""
 
     pod: str
     uid: str
@@ -24,19 +24,19 @@ class Sighting:
 
 @dataclass(frozen=True)
 class Presence:
-    """From this moment on the PodDisruptionBudget was there, or was not."""
+    """Whether the PodDisruptionBudget existed from a given moment on."""
 
     moment: float
     present: bool
 
 
 def lost_writes(acknowledged: Collection[str], read: Mapping[str, Collection[str]]) -> dict[str, int]:
-    """How many acknowledged keys each member that could be read does not have."""
+    """Count, for each member that could be read, the acknowledged keys that the member lacks."""
     return {member: len(set(acknowledged) - set(keys)) for member, keys in read.items()}
 
 
 def lost_anywhere(acknowledged: Collection[str], read: Mapping[str, Collection[str]]) -> int:
-    """How many acknowledged keys at least one of the members that could be read does not have."""
+    """Count the acknowledged keys that are missing on at least one member that could be read."""
     if not read:
         return len(set(acknowledged))
     everywhere = set.intersection(*(set(keys) for keys in read.values()))
@@ -44,7 +44,7 @@ def lost_anywhere(acknowledged: Collection[str], read: Mapping[str, Collection[s
 
 
 def restarts(sightings: Iterable[Sighting], failed: str | None) -> dict[str, int]:
-    """Containers restarted and pods deleted since the first sighting, of all pods but the failed one."""
+    """Count container restarts and pod deletions since the first observation, for all pods but the failed one."""
     found: dict[str, dict[str, list[Sighting]]] = {}
     for seen in sightings:
         found.setdefault(seen.pod, {}).setdefault(seen.uid, []).append(seen)
@@ -53,7 +53,7 @@ def restarts(sightings: Iterable[Sighting], failed: str | None) -> dict[str, int
 
 
 def _restarts_of(lives: list[list[Sighting]]) -> int:
-    """A pod that was deleted counts once, whether it came back or not; the first life's restarts from where it was."""
+    """Count one pod's restarts since its first observation; a deletion counts once, even if the pod was recreated."""
     deleted = sum(any(seen.deleted for seen in life) for life in lives)
     known_before = lives[0][0].restarts
     in_place = sum(max(seen.restarts for seen in life) for life in lives) - known_before
@@ -61,7 +61,7 @@ def _restarts_of(lives: list[list[Sighting]]) -> int:
 
 
 def seconds_without(presences: Iterable[Presence], until: float) -> float:
-    """For how long, all in all, the PodDisruptionBudget was missing."""
+    """Return the total time in seconds during which the PodDisruptionBudget was missing."""
     total, missing_since = 0.0, None
     for change in presences:
         if not change.present and missing_since is None:
@@ -81,7 +81,7 @@ def judge(
     failed: str | None,
     until: float,
 ) -> Judgement:
-    """Put the single judgements together; a member that could not be read is named, not passed over."""
+    """Combine the individual results into one judgement, which names each member that could not be read."""
     restarted = restarts(sightings, failed)
     return Judgement(
         lost_writes=lost_anywhere(acknowledged, read),

@@ -1,7 +1,7 @@
-"""A tiny Kubernetes client for the lab's own parts and tests: JSON in, JSON out, nothing hidden.
+"""A minimal Kubernetes client for the lab and the tests, which sends and returns plain JSON.
 
-The product has a client of its own, so that a mistake in one does not hide in the other,
-and so that a test sees the API server's bare answers.
+The product has a separate client, so that a bug in one client cannot mask the same bug in the other, and so that a test
+sees the API server's unmodified responses.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ PREFIX = {resource: prefix for prefix, resources in GROUPS.items() for resource 
 
 
 class ApiError(Exception):
-    """An answer of the API server that is not 2xx; `status` is its Status object, as far as it is one."""
+    """A response of the API server that is not 2xx; `status` is the body, normally a Status object."""
 
     def __init__(self, code: int, status: Json) -> None:
         super().__init__(f"{code} {status.get('reason', '')}: {status.get('message', '')}")
@@ -91,7 +91,7 @@ class KubeClient:
 
     @property
     def session(self) -> aiohttp.ClientSession:
-        """The aiohttp session, for what this client has no method for (exec over a WebSocket)."""
+        """The aiohttp session, for requests that this client has no method for (exec over a WebSocket)."""
         if self._session is None:
             connector = aiohttp.TCPConnector(ssl=self._context, limit=0)
             self._session = aiohttp.ClientSession(connector=connector, timeout=self._timeout)
@@ -153,7 +153,7 @@ class KubeClient:
         )
 
     async def replace(self, resource: str, body: Json, namespace: str = "", subresource: str = "") -> Json:
-        """Replace an object by this one (PUT); a resourceVersion in it is a condition."""
+        """Replace an object (PUT); a resourceVersion in the new object acts as a precondition."""
         path = path_of(resource, body["metadata"]["name"], namespace, subresource)
         return await self.request("PUT", path, body=body)
 
@@ -192,7 +192,7 @@ class KubeClient:
     async def watch(
         self, resource: str, namespace: str = "", **params: str
     ) -> AsyncIterator[tuple[str, Json]]:
-        """Follow changes as (type, object) until the server ends it; raise ApiError for an ERROR."""
+        """Yield changes as (type, object) until the server ends the watch; raise ApiError for an ERROR event."""
         path = path_of(resource, "", namespace)
         query = {"watch": "1", **params}
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=10)
@@ -208,7 +208,7 @@ class KubeClient:
                     yield event["type"], event["object"]
 
     async def follow(self, resource: str, namespace: str, take: Callable[[str, Json], None]) -> None:
-        """Hand over all that is there, and each change, until cancelled; a server that is away is asked again."""
+        """Pass every existing object and each change to a callback until cancelled; reconnect if the server is down."""
         while True:
             with suppress(ApiError, aiohttp.ClientError, TimeoutError):
                 found = await self.request("GET", path_of(resource, "", namespace))

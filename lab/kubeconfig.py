@@ -1,4 +1,4 @@
-"""Writes and reads kubeconfig files with an inline client certificate: one file to hand around."""
+"""Writes and reads self-contained kubeconfig files, with the client certificate inline."""
 
 from __future__ import annotations
 

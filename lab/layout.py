@@ -10,7 +10,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Layout:
-    """Names below the lab's directory."""
+    """The paths of the files in a lab's directory."""
 
     directory: Path
 
@@ -31,12 +31,12 @@ class Layout:
 
     @property
     def log(self) -> Path:
-        """What the supervisor has to say."""
+        """The supervisor's log file."""
         return self.directory / "lab.log"
 
     @property
     def audit(self) -> Path:
-        """Where a worker for this lab may keep its audit."""
+        """The path at which a worker for this lab can store its audit database."""
         return self.directory / "lab-audit.db"
 
     @property
@@ -45,9 +45,9 @@ class Layout:
         return self.directory / "data"
 
     def remove(self) -> None:
-        """Remove every file that a lab and its worker make, and nothing else; idempotent."""
+        """Remove every file that a lab and its worker create, and nothing else; idempotent."""
         shutil.rmtree(self.certificates, ignore_errors=True)
-        audit = self.directory.glob(f"{self.audit.name}*")  # SQLite has files beside it
+        audit = self.directory.glob(f"{self.audit.name}*")  # includes SQLite's auxiliary files
         for file in (self.kubeconfig, self.control_socket, self.log, *audit):
             file.unlink(missing_ok=True)
         with suppress(OSError):

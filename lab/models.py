@@ -1,4 +1,4 @@
-"""What a lab says about itself: the answers of its control socket, read by the demo, the tests and benchmarks."""
+"""The responses of a lab's control socket, read by the demo, the tests and the benchmarks."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ Fault = Literal["corrupt-wal", "corrupt-db", "wipe", "hang"]
 
 
 class Model(BaseModel):
-    """Fields may be added later; readers ignore what they do not know."""
+    """The base of all responses. Unknown fields are ignored, so that fields can be added later."""
 
     model_config = ConfigDict(frozen=True)
 
 
 class Member(Model):
-    """One line of etcd's member list."""
+    """One entry of etcd's member list."""
 
     id: str
     name: str
@@ -38,7 +38,7 @@ class PodView(Model):
 
 
 class ObjectsView(Model):
-    """The objects that a replacement changes and has to leave as they were."""
+    """The state of the objects that a replacement changes temporarily and must restore."""
 
     pdb_spec: dict[str, object] | None
     initial_cluster_state: str
@@ -48,20 +48,20 @@ class ObjectsView(Model):
 
 
 class TrafficReport(Model):
-    """What the writers saw."""
+    """The statistics of the writes that the lab sent to etcd."""
 
     acknowledged: int
     failed: int
     unknown: int
     not_acknowledged_by: dict[str, int] = {}
-    """Failed and unknown ones by the member that was asked: a dead one refuses each third write."""
+    """Failed and unknown writes, counted by the member that received them: a dead member fails every third write."""
     longest_gap_seconds: float
     longest_gap_at: str
     seconds: float
 
 
 class Judgement(Model):
-    """What survived, by reading every acknowledged key back from each member."""
+    """The judge's result, obtained by reading every acknowledged key back from each member."""
 
     lost_writes: int
     lost_by_member: dict[str, int]
@@ -72,7 +72,7 @@ class Judgement(Model):
 
 
 class Seen(Model):
-    """One pod at one moment: which object, how often its containers had been restarted, its end."""
+    """One observation of a pod: its identity, its restart count, and whether it was deleted."""
 
     pod: str
     uid: str
@@ -81,11 +81,11 @@ class Seen(Model):
 
 
 class Evidence(Model):
-    """What a judge of one's own needs: nothing in it is judged yet."""
+    """The raw observations of a lab, for a caller that judges them itself."""
 
     acknowledged: list[str]
     read: dict[str, list[str]]
-    """Every key as each member that answers has it, asked of it alone."""
+    """The keys in the local store of each member that answers."""
     sightings: list[Seen]
     members: list[Member]
     on_disk: list[str]
@@ -93,7 +93,7 @@ class Evidence(Model):
 
 
 class LabStatus(Model):
-    """The lab at a glance."""
+    """A summary of a lab's current state."""
 
     kubernetes: str
     etcd: str

@@ -1,4 +1,4 @@
-"""Looks at the admin cluster and at etcd from outside, and waits until both are as they should be."""
+"""Reads the state of the admin cluster and of etcd from outside, and waits until both are healthy."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ FLAG = re.compile(r"initial-cluster-state(?:=|\s+)(new|existing)")
 VARIABLES = ("ETCD_INITIAL_CLUSTER_STATE", "STATE")
 POLL = 0.05
 API_SERVERS, OTHERS = 3, 1
-"""Beside etcd and a DaemonSet, both with a pod for each member: API servers, and a pod of another user cluster."""
+"""The number of API server pods plus the other user cluster's pod; etcd and the DaemonSet add one pod per member."""
 NO_ANSWER = (NotSent, Refused, Unreachable)
 
 
 async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    """Look again and again until something holds; the time limit is the caller's."""
+    """Poll until a condition holds; the caller must set the timeout."""
     while True:
         if await holds():
             return
@@ -43,7 +43,7 @@ def is_ready(item: Json) -> bool:
 
 
 async def until_whole(client: KubeClient, members: int, budget: str) -> None:
-    """Until every pod is Ready and the PodDisruptionBudgets have counted them."""
+    """Wait until every pod is Ready and the PodDisruptionBudgets have counted the pods."""
     await until(lambda: _whole(client, members, budget))
 
 
@@ -57,7 +57,7 @@ async def _whole(client: KubeClient, members: int, budget: str) -> bool:
 
 
 async def until_healthy(gateway: EtcdGateway, replicas: Sequence[str]) -> None:
-    """Until every member has a leader."""
+    """Wait until every member has a leader."""
     for replica in replicas:
         await until(partial(_has_leader, gateway, replica))
 
@@ -76,7 +76,7 @@ async def _or_none(answer: Awaitable[Json]) -> Json | None:
 
 @dataclass(frozen=True)
 class EtcdView:
-    """The user cluster's etcd as its members show it at one moment; all empty while none answers."""
+    """The state of the user cluster's etcd as its members report it; all fields are empty if no member answers."""
 
     version: str
     leader: str | None
@@ -84,7 +84,7 @@ class EtcdView:
 
 
 async def etcd(gateway: EtcdGateway, replicas: Sequence[str]) -> EtcdView:
-    """Ask every member for its status, and one that answers for the member list."""
+    """Read the status of every member, and the member list from a member that answers."""
     answers = await asyncio.gather(*(_or_none(gateway.status(name)) for name in replicas))
     found = {name: answer for name, answer in zip(replicas, answers, strict=True) if answer}
     leaders = [
@@ -114,7 +114,7 @@ async def _members(gateway: EtcdGateway, answering: list[str], healthy: set[str]
 
 
 async def members_now(gateway: EtcdGateway, names: Sequence[str]) -> list[Member]:
-    """The member list by a quorum's word, from whoever gets it first; empty while there is no quorum."""
+    """Return the member list, confirmed by a quorum, from the first member to answer; empty without a quorum."""
     asked = [asyncio.create_task(gateway.members(name, linearizable=True)) for name in names]
     try:
         for answer in asyncio.as_completed(asked):
@@ -144,12 +144,12 @@ def _pod(pod: Json) -> PodView:
 
 
 async def ready_nodes(client: KubeClient) -> dict[str, bool]:
-    """Which node is Ready."""
+    """Return for each node whether it is Ready."""
     return {item["metadata"]["name"]: is_ready(item) for item in await client.list("nodes")}
 
 
 async def objects(client: KubeClient, shape: Facts) -> ObjectsView:
-    """What a replacement has to leave as it was."""
+    """Read the state of the objects that a replacement changes temporarily and must restore."""
     stateful_set, budget, nodes = await asyncio.gather(
         client.get("statefulsets", shape.stateful_set, NAMESPACE),
         client.find("poddisruptionbudgets", shape.budget, NAMESPACE),
@@ -166,7 +166,7 @@ async def objects(client: KubeClient, shape: Facts) -> ObjectsView:
 
 
 def _flag(stateful_set: Json) -> str:
-    """The flag in any of its spellings (lab/fixture/shapes.py); empty if the template names a ConfigMap with it."""
+    """Return the initial cluster state in any form of lab/fixture/shapes.py; empty if it is set in a ConfigMap."""
     containers = stateful_set["spec"]["template"]["spec"]["containers"]
     words = [word for item in containers for word in (*item.get("command", []), *item.get("args", []))]
     variables = [entry for item in containers for entry in item.get("env", []) if entry["name"] in VARIABLES]
@@ -175,9 +175,9 @@ def _flag(stateful_set: Json) -> str:
 
 
 async def caught_up_keys(gateway: EtcdGateway, replica: str, prefix: str, revision: int) -> set[str] | None:
-    """Every key as this member has it, once it has reached a revision; None if it does not answer.
+    """Return a member's keys once the member has reached a revision; None if the member does not answer.
 
-    A member that answers is given time to catch up; one that does not, only as much as a restart takes.
+    A member that answers is given time to catch up. A member that does not answer is given only the time of a restart.
     """
     clock = asyncio.get_running_loop().time
     began, keys, reached = clock(), None, 0

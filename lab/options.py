@@ -1,4 +1,4 @@
-"""What a lab is asked to be: one model, filled by the command line, the demo and the tests alike."""
+"""The options of a lab: one model, shared by the command line, the demo and the tests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ UNITS = {"": 1, "B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9, "KIB": 2**10, "MI
 
 
 def parse_size(value: object) -> object:
-    """Read `250MB` or `1GiB` as a number of bytes; anything else is left for the model to judge."""
+    """Convert `250MB` or `1GiB` to a number of bytes; other types of value are left to the model's validation."""
     if not isinstance(value, str):
         return value
     match = re.fullmatch(r"\s*(\d+(?:\.\d+)?)\s*([A-Za-z]*)\s*", value)
@@ -24,7 +24,7 @@ def parse_size(value: object) -> object:
 
 
 class LabOptions(BaseModel):
-    """The choices that change what runs; everything else of a lab follows from them."""
+    """The options that determine what a lab runs."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 

@@ -32,7 +32,7 @@ class KeyPair:
 
 
 class Authority:
-    """A certificate authority that writes what it issues below one directory, readable by its owner only."""
+    """A certificate authority that writes the certificates it issues into one directory, readable only by its owner."""
 
     def __init__(self, directory: Path, name: str) -> None:
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -51,7 +51,7 @@ class Authority:
     ) -> KeyPair:
         """Issue a certificate for these DNS names and addresses, or for a user in a group, or for both.
 
-        The user is the file's name unless it is given; an empty one leaves the common name out.
+        The user is the file's name unless it is given; an empty user omits the common name.
         """
         leaf = self._authority.issue_cert(
             *(names or (file_name,)),  # an empty list is refused by Go as an unhandled critical extension
@@ -66,7 +66,7 @@ class Authority:
         return pair
 
     def forbid_to_clients(self, pair: KeyPair) -> None:
-        """Issue a certificate again that only servers may use."""
+        """Reissue a certificate for server authentication only, so that clients cannot use it."""
         leaf = x509.load_pem_x509_certificate(pair.certificate.read_bytes())
         again = x509.CertificateBuilder(
             leaf.issuer,
@@ -89,7 +89,7 @@ class AdminPki:
     """The admin cluster's certificates: one authority for servers and clients, as small clusters have it."""
 
     def __init__(self, directory: Path, api_addresses: tuple[str, ...] = ()) -> None:
-        """`api_addresses` are those at which the API server is reached beside the loopback."""
+        """`api_addresses` are the API server's addresses in addition to the loopback address."""
         self.authority = Authority(directory, "admin-cluster-ca")
         self.ca = self.authority.certificate
         self.api_server = self.authority.issue(
@@ -115,14 +115,14 @@ class AdminPki:
         return self.authority.issue(file_name, user=user or file_name, group=group, lifetime=lifetime)
 
     def node(self, name: str, *addresses: str) -> KeyPair:
-        """Issue what a node agent serves exec with, and what it is known by to the API server."""
+        """Issue a node's certificate, used both to serve exec and to authenticate to the API server."""
         return self.authority.issue(
             name, name, *LOOPBACK, *addresses, user=f"system:node:{name}", group="system:nodes"
         )
 
 
 class ClientFiles(Protocol):
-    """What a client of etcd needs."""
+    """The certificate files that an etcd client needs."""
 
     ca: Path
     client: KeyPair

@@ -1,8 +1,8 @@
-"""Child processes that never outlive their parent, ended by pid only.
+"""Child processes that never outlive their parent and are signalled only by pid.
 
-Every process of a lab runs in a session of its own (a Ctrl-C in the terminal reaches the runner, which
-decides what to end and in which order) and is killed by the kernel when its parent dies, so that a runner
-ended by `kill -9` leaves nothing behind.
+Every process of a lab runs in its own session, so a Ctrl-C in the terminal reaches only the runner, which decides the
+order of the shutdown. The kernel kills each process when its parent dies, so even `kill -9` of the runner leaves no
+process behind.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def die_with_parent() -> None:
-    """Ask the kernel, in the child before it executes, for SIGKILL when the parent ends."""
+    """Ask the kernel to send SIGKILL to this process when its parent exits; call it in the child, before exec."""
     _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
@@ -56,11 +56,11 @@ class Component:
 
     @property
     def exit_code(self) -> int | None:
-        """How it ended (a signal as a negative number); None while it runs, or where it never started."""
+        """The exit code, negative for a signal; None if the process is running or was never started."""
         return self._process.returncode if self._process is not None else None
 
     async def start(self) -> None:
-        """Start it, unless it runs; the log is appended to."""
+        """Start the process unless it is running; its output is appended to the log file."""
         if self.running:
             return
         with self.log.open("ab") as log:
@@ -77,26 +77,26 @@ class Component:
             )
 
     def signal(self, number: signal.Signals) -> None:
-        """Send it a signal, by pid; nothing happens when it has ended."""
+        """Send a signal to the process; do nothing if the process has exited."""
         if self._process is not None and self.running:
             with suppress(ProcessLookupError):
                 self._process.send_signal(number)
 
     def pause(self) -> None:
-        """Freeze it: it keeps its sockets and answers nothing."""
+        """Pause the process: it keeps its sockets open but does not respond."""
         self.signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let a paused process go on."""
+        """Resume a paused process."""
         self.signal(signal.SIGCONT)
 
     async def kill(self) -> None:
-        """End it at once, as a crash does."""
+        """Kill the process immediately, as in a crash."""
         self.signal(signal.SIGKILL)
         await self.wait()
 
     async def stop(self, grace: float = 2.0) -> None:
-        """Ask it to end, and end it when it takes longer than its grace."""
+        """Ask the process to terminate, and kill it if it outlasts its grace period."""
         self.signal(signal.SIGTERM)
         self.resume()
         try:
@@ -105,12 +105,12 @@ class Component:
             await self.kill()
 
     async def wait(self) -> None:
-        """Wait until it has ended."""
+        """Wait until the process has exited."""
         if self._process is not None:
             await self._process.wait()
 
     def last_words(self, lines: int = 5) -> str:
-        """Return the end of its log, for an error message."""
+        """Return the last lines of the log file, for an error message."""
         if not self.log.exists():
             return ""
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-lines:])

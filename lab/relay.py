@@ -1,7 +1,7 @@
-"""Joins a listening socket of the host to the API server inside the lab's network namespace.
+"""Forwards connections from a listening socket on the host to the API server in the lab's network namespace.
 
-A socket stays in the network namespace that it was created in. So the runner creates the listening one on the
-host's loopback and hands it down, and no process and no route of the lab is needed on the host.
+A socket stays in the network namespace in which it was created. So the runner creates the listening socket on the
+host's loopback interface and passes it to the lab, which then needs no process and no route on the host.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ CHUNK = 256 * 1024
 
 
 class Relay:
-    """Copies bytes both ways, for as many connections as come."""
+    """A TCP proxy that copies bytes in both directions, for any number of connections."""
 
     def __init__(self, listener: socket.socket, port: int) -> None:
         self._listener = listener
@@ -28,7 +28,7 @@ class Relay:
         self._server = await asyncio.start_server(self._serve, sock=self._listener)
 
     async def stop(self) -> None:
-        """Accept no more."""
+        """Stop accepting connections."""
         if self._server is not None:
             self._server.close()
         await cancelled(*self._connections)
@@ -41,7 +41,7 @@ class Relay:
     async def _join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             other_reader, other_writer = await asyncio.open_connection("127.0.0.1", self._port)
-        except OSError:  # the API server is down: what a client would see without us
+        except OSError:  # the API server is down: fail as a direct connection would
             writer.transport.abort()
             return
         await asyncio.gather(_copy(reader, other_writer), _copy(other_reader, writer))
@@ -50,7 +50,7 @@ class Relay:
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """To its end; one that breaks off is broken off on the other side: the API server was killed, and is not silent."""
+    """Copy a stream until it ends. Pass an abort on, so that a killed API server does not look like a hung one."""
     try:
         while data := await reader.read(CHUNK):
             writer.write(data)

@@ -1,7 +1,7 @@
-"""Starts a lab in namespaces of its own and takes it down again: the host's side.
+"""The host's side of a lab: starts the lab in its own namespaces, and stops it again.
 
-On the host there is only this process, the directory with a kubeconfig, and one listening socket on the loopback.
-The lab ends with the runner however that ends: its first process holds a pipe from here.
+The host has only this process, the directory with a kubeconfig, and one listening socket on the loopback interface. The
+lab ends however the runner exits, because the lab's first process watches a pipe from the runner (the lifeline).
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ def _silent(_: str) -> None:
 
 
 async def isolation() -> list[str]:
-    """The `unshare` command that works here: as root, else in a user namespace; or one sentence why not."""
+    """Return the `unshare` command that works here, as root or in a user namespace; else raise with the reason."""
     unshare = str(system_program("unshare"))
     system_program("ip")
     prefixes = [(), MAP_ROOT] if os.geteuid() == 0 else [MAP_ROOT]
     refusal = ""
     for prefix in prefixes:
         command = [unshare, *prefix, *ISOLATION]
-        refusal = await _refusal(command)
+        refusal = await _probe_isolation(command)
         if not refusal:
             return command
     raise LabError(
@@ -55,8 +55,8 @@ async def isolation() -> list[str]:
     )
 
 
-async def _refusal(command: list[str]) -> str:
-    """What the machine says to a trial of all the lab needs; nothing if it works."""
+async def _probe_isolation(command: list[str]) -> str:
+    """Try the namespace operations that a lab needs; return the error output, or nothing if they succeed."""
     sbin = {**os.environ, "PATH": f"{os.environ.get('PATH', '')}:/usr/local/sbin:/usr/sbin:/sbin"}
     trial = await asyncio.create_subprocess_exec(
         *command,
@@ -80,15 +80,15 @@ async def _refusal(command: list[str]) -> str:
 async def running_lab(
     options: LabOptions, directory: Path | None = None, *, progress: Progress = _silent
 ) -> AsyncIterator[LabClient]:
-    """Run a lab while the block runs; without a directory it is a temporary one, and nothing is left of it."""
+    """Run a lab for the duration of the block. Without `directory`, a temporary directory is used and then removed."""
     if options.nodes == "real" and (missing := what_is_missing()):
         raise LabError(missing)
     command = await isolation()
     if options.nodes == "real" and MAP_ROOT[0] in command:
         raise LabError("real nodes need CAP_SYS_ADMIN, which root lacks here; a container must be privileged")
-    with _directory(directory) as place, _claimed(place) as claim:
+    with _directory(directory) as place, _locked_directory(place) as claim:
         layout = Layout(place.resolve())
-        layout.remove()  # what a lab that was killed together with its runner could not remove
+        layout.remove()  # files left by a lab that was killed together with its runner
         lab = _Lab(layout, claim)
         try:
             await lab.start(command, options, progress)
@@ -101,7 +101,7 @@ async def running_lab(
 
 
 def _importable_environment() -> dict[str, str]:
-    """The lab's processes import this very lab, from wherever it was started."""
+    """Return an environment in which child processes import this copy of `lab`, from any working directory."""
     here = str(Path(__file__).resolve().parent.parent)
     return {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (here, os.environ.get("PYTHONPATH"))))}
 
@@ -123,14 +123,16 @@ def _directory(directory: Path | None) -> Iterator[Path]:
 
 
 @contextmanager
-def _claimed(directory: Path) -> Iterator[int]:
-    """Hold the directory for one lab; its supervisor inherits the lock, so it is held until all has ended."""
+def _locked_directory(directory: Path) -> Iterator[int]:
+    """Lock the directory for one lab. The supervisor inherits the lock, so it lasts until the whole lab exits."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield descriptor
     except BlockingIOError:
-        raise LabError(f"a lab runs in {directory} already; take another directory, or end it") from None
+        raise LabError(
+            f"a lab runs in {directory} already; stop that lab, or use another directory"
+        ) from None
     finally:
         os.close(descriptor)
 
@@ -145,7 +147,7 @@ class _Lab:
         self._process: asyncio.subprocess.Process | None = None
 
     async def start(self, command: list[str], options: LabOptions, progress: Progress) -> None:
-        """Start it and wait until it is whole."""
+        """Start the lab and wait until it reports that it is ready."""
         reading, self._lifeline = os.pipe()
         report_reading, report = os.pipe()
         listener = socket.create_server(("127.0.0.1", 0))
@@ -190,7 +192,7 @@ class _Lab:
         raise LabError(f"the lab ended before it was ready:\n{self._last_words()}")
 
     async def stop(self) -> None:
-        """Let go of the lifeline, wait for the end, and remove what is left."""
+        """Close the lifeline pipe, wait for the lab to exit, and clean up."""
         if self._lifeline is not None:
             os.close(self._lifeline)
             self._lifeline = None

@@ -1,6 +1,6 @@
-"""Plays Kubermatic's seed controller, which keeps etcd's StatefulSet and PodDisruptionBudget as the product wants them.
+"""Simulates Kubermatic's seed controller, which reconciles etcd's StatefulSet and PodDisruptionBudget.
 
-The real one watches both. What somebody has changed or deleted, it writes again within seconds.
+The real controller watches both objects, and reverts an edit or a deletion within seconds.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ RETRY = 0.5
 
 
 class SeedController:
-    """Keeps both objects as it finds them at its start."""
+    """Keeps the StatefulSet and the PodDisruptionBudget as they were when the controller started."""
 
     def __init__(self, client: KubeClient, shape: Facts) -> None:
         self._client = client
@@ -26,13 +26,13 @@ class SeedController:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
-        """Read both, and watch from then on."""
+        """Read the StatefulSet and the PodDisruptionBudget, and start reconciling them."""
         for resource, name in self._names.items():
             wanted = await self._client.get(resource, name, NAMESPACE)
             self._tasks.append(asyncio.create_task(self._keep(resource, wanted)))
 
     async def stop(self) -> None:
-        """Leave them alone."""
+        """Stop reconciling."""
         await cancelled(*self._tasks)
 
     async def _keep(self, resource: str, wanted: Json) -> None:

@@ -35,12 +35,12 @@ from lab.relay import Relay
 
 EXPECTED = (MissingBinary, ControlPlaneFailed, CommandFailed, OSError, TimeoutError)
 START_WITHIN = {"simulated": 180.0, "real": 360.0}
-"""Seconds, by the kind of nodes."""
+"""The time in seconds that a lab may take to start, by the kind of nodes."""
 
 
 @dataclass(frozen=True)
 class Handed:
-    """What the runner hands down: descriptors, the directory, the options."""
+    """The arguments that the runner passes to the supervisor: file descriptors, the directory and the options."""
 
     lifeline: int
     report: int
@@ -62,7 +62,7 @@ class Handed:
 
 
 class Supervisor:
-    """One lab's life inside the namespaces."""
+    """Starts, serves and stops one lab inside its namespaces."""
 
     def __init__(self, handed: Handed) -> None:
         self._handed = handed
@@ -70,7 +70,7 @@ class Supervisor:
         self._asked_to_end = asyncio.Event()
 
     async def run(self) -> int:
-        """Come up, serve until asked to end, clean up."""
+        """Start the lab, serve the control socket until asked to stop, then clean up."""
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self._asked_to_end.set)
         ended = asyncio.create_task(self._asked_to_end.wait())
         living = asyncio.create_task(self._live())
@@ -121,7 +121,7 @@ class Supervisor:
 
 
 def small_file_systems(options: LabOptions, data: Path) -> dict[Path, int]:
-    """What can run full by itself, with its size."""
+    """Return the directories that get their own small file system, so that each can fill up alone, with their sizes."""
     found: dict[Path, int] = {}
     if options.ephemeral_storage:
         found[data / "pods"] = options.ephemeral_storage

@@ -28,17 +28,17 @@ START_SECONDS = 30.0
 TRIES = 3
 PORTS = (20_000, 32_000)
 TRY_AGAIN_SECONDS = 0.05
-# By default a task queue has four parts, and the priorities of its tasks hold in each part of its own.
+# By default a task queue has four partitions, and task priorities apply only within a partition.
 ONE_PARTITION = ("matching.numTaskqueueReadPartitions", "matching.numTaskqueueWritePartitions")
-# By default the server asks a host of Temporal's, when it starts and every day, whether there is a newer release.
+# By default the server contacts a Temporal host at start-up and daily, to check for a newer release.
 VERSION_CHECK = "frontend.enableServerVersionCheck"
 DYNAMIC_CONFIG: dict[str, int | bool] = {**dict.fromkeys(ONE_PARTITION, 1), VERSION_CHECK: False}
-# Its heap is small, so by default it collects garbage many times a second.
+# The server's heap is small, so by default it collects garbage many times a second.
 FEWER_COLLECTIONS = {"GOGC": "400"}
 
 
 class PortTaken(LabError):
-    """The server ended at its start: most likely somebody took one of its ports."""
+    """The Temporal server exited at start-up, most likely because another process took one of its ports."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class TemporalServer:
     ui: str
     http: str
     process: Component
-    """Killed and started again it has the same address, and, with a database, the same histories."""
+    """The server's process. After a restart it has the same address and, with a database, the same histories."""
 
 
 @asynccontextmanager
@@ -58,14 +58,14 @@ async def running_temporal(
 ) -> AsyncIterator[TemporalServer]:
     """Run a dev server on free ports of the loopback; with a database its histories outlive a restart.
 
-    It has these namespaces beside `default`.
+    The server has the given namespaces in addition to `default`.
     """
     async with AsyncExitStack() as stack:
         yield await _started(stack, directory, database, namespaces)
 
 
 async def _started(stack: AsyncExitStack, *how: Any) -> TemporalServer:
-    """Start it; once more on other ports where one of them was taken in the meantime."""
+    """Start the server; retry on other ports if another process took one of the ports in the meantime."""
     for _ in range(TRIES - 1):
         with suppress(PortTaken):
             return await stack.enter_async_context(_on_free_ports(*how))
@@ -104,7 +104,7 @@ async def _on_free_ports(
 
 
 def _free_ports(count: int) -> list[int]:
-    """Ports that are free now, below those that the kernel hands out to others in the meantime."""
+    """Return ports that are free now and below the ephemeral range, which the kernel assigns to other processes."""
     found: list[int] = []
     while len(found) < count:
         port = random.randrange(*PORTS)  # noqa: S311 - no secret
@@ -114,7 +114,7 @@ def _free_ports(count: int) -> list[int]:
 
 
 async def _until_it_answers(component: Component, address: str, mark: str) -> None:
-    """Wait until our server, and no other, knows its namespaces."""
+    """Wait until the server at the address has our namespaces, which proves that it is the server we started."""
     try:
         async with asyncio.timeout(START_SECONDS):
             while component.running:

@@ -1,8 +1,8 @@
-"""Writes to the user cluster's etcd without a pause, and remembers what was acknowledged.
+"""Writes to the user cluster's etcd continuously, and records which writes were acknowledged.
 
-Every write has a key of its own, so that a lost one is a missing key. A write is acknowledged, failed (it was
-never sent) or unknown; only acknowledged ones may be held against an operation. The writers rotate over the
-members as etcd's own client does: one that does not answer is left out, and tried beside the writes until it serves
+Every write has its own key, so a lost write is a missing key. A write is acknowledged, failed (never sent) or unknown;
+only the loss of an acknowledged write counts against an operation. The writers rotate over the members as etcd's own
+client does: a member that does not answer is skipped, and probed in the background until it serves again
 (https://etcd.io/docs/v3.5/learning/design-client/#client-balancer-architecture).
 """
 
@@ -29,7 +29,7 @@ FILL_AT_ONCE = 4
 
 @dataclass
 class Ledger:
-    """What was acknowledged and when; it knows neither etcd nor time."""
+    """The record of acknowledged writes and the gaps between them. It calls neither etcd nor the clock."""
 
     acknowledged: set[str] = field(default_factory=set)
     failed: int = 0
@@ -42,24 +42,24 @@ class Ledger:
     last: float = 0.0
 
     def begin(self, now: float) -> None:
-        """Writing starts, or starts again: the time between does not count as a gap."""
+        """Record that writing starts or resumes; the time since the previous write does not count as a gap."""
         self.started, self.last = now, now
 
     def acknowledge(self, key: str, revision: int, now: float) -> None:
-        """One write is safe, says etcd."""
+        """Record a write that etcd has acknowledged."""
         self.wait_until(now)
         self.acknowledged.add(key)
         self.revision = max(self.revision, revision)
         self.last = now
 
     def wait_until(self, now: float) -> None:
-        """Count the time since the last acknowledgement, which may not have ended."""
+        """Count the time since the last acknowledgement as a gap, even though the gap may still be open."""
         if now - self.last > self.longest_gap:
             self.longest_gap, self.longest_gap_at = now - self.last, self.last
 
 
 class Workload:
-    """One continuous writer or several, and the filling of the database before they start."""
+    """One or more continuous writers, which can also fill the database before they start."""
 
     def __init__(
         self, gateway: EtcdGateway, replicas: Sequence[str], clock: Callable[[], float] | None = None
@@ -74,17 +74,17 @@ class Workload:
 
     @property
     def running(self) -> bool:
-        """Whether somebody writes."""
+        """Whether the writers are running."""
         return bool(self._writers)
 
     def start(self, writers: int = 1) -> None:
-        """Begin to write; what was acknowledged before stays in the ledger."""
+        """Start the writers; earlier acknowledgements stay in the ledger."""
         if not self.running:
             self.ledger.begin(self._clock())
             self._writers = [asyncio.create_task(self._write_on(number)) for number in range(writers)]
 
     async def stop(self) -> TrafficReport:
-        """Let the last writes end and report."""
+        """Wait for the writes in flight, and return the statistics."""
         writers, self._writers = self._writers, []
         if writers:
             await cancelled(*writers, *self._left_out.values())
@@ -93,7 +93,7 @@ class Workload:
         return self.report()
 
     def report(self) -> TrafficReport:
-        """The figures so far."""
+        """Return the statistics of the writes so far."""
         ledger, now = self.ledger, self._clock()
         if self.running:
             ledger.wait_until(now)
@@ -113,11 +113,11 @@ class Workload:
         members = itertools.cycle(self._replicas[first:] + self._replicas[:first])
         while True:
             began = self._clock()
-            await self._write(self._turn(members))
+            await self._write(self._next_member(members))
             await asyncio.sleep(max(0.0, PERIOD - (self._clock() - began)))
 
-    def _turn(self, members: Iterator[str]) -> str:
-        """Whose turn it is; where all are left out, each is asked in turn all the same."""
+    def _next_member(self, members: Iterator[str]) -> str:
+        """Return the member for the next write; if all members are being skipped, rotate over all of them anyway."""
         for _ in self._replicas:
             if (member := next(members)) not in self._left_out:
                 return member
@@ -145,12 +145,12 @@ class Workload:
             self._left_out[member] = asyncio.create_task(self._until_it_serves(member))
 
     async def _until_it_serves(self, member: str) -> None:
-        while not await self._gateway.serves(member):  # noqa: ASYNC110 - only the member tells
+        while not await self._gateway.serves(member):  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(TRY_AGAIN)
         del self._left_out[member]
 
     async def fill(self, size: int) -> None:
-        """Grow the database to about this size, as an old cluster's is."""
+        """Grow the database to about this size, to resemble a long-running cluster."""
         chunks: Iterator[int] = iter(range(size // FILL_CHUNK))
         await asyncio.gather(*(self._fill(chunks, member) for member in (self._replicas * 2)[:FILL_AT_ONCE]))
 

@@ -1,7 +1,7 @@
-"""The workload on an event loop of its own, in a thread of its own.
+"""Runs the workload on its own event loop, in its own thread.
 
-On the loop of the lab it would wait for whatever else the lab plays there, each kubelet's TLS handshake for an exec
-among it, and that would be told as a gap between etcd's acknowledgements.
+On the lab's event loop the writes would wait for other work, such as a node agent's TLS handshake for an exec, and that
+delay would be reported as a gap between etcd's acknowledgements.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from lab.workload import Ledger, Workload
 
 T = TypeVar("T")
 TAKES_TURNS = 0.0005
-"""Seconds until a thread that computes lets the other one go on, where both want to."""
+"""The interpreter's thread switch interval in seconds: how long a busy thread can keep the other thread waiting."""
 
 
 class Writers:
-    """The workload as the lab's own loop sees it."""
+    """Controls the workload's thread from the lab's main event loop."""
 
     def __init__(self, gateway: EtcdGateway, replicas: Sequence[str]) -> None:
-        """The gateway is the writers' own: its connections belong to their loop, and end with it."""
+        """The writers need their own gateway, because its connections belong to their event loop and close with it."""
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="writers", daemon=True)
         self._gateway = gateway
@@ -45,7 +45,7 @@ class Writers:
 
     @property
     def ledger(self) -> Ledger:
-        """What was acknowledged; it may grow while it is read."""
+        """The record of acknowledged writes; it may grow while it is being read."""
         return self._workload.ledger
 
     async def fill(self, size: int) -> None:
@@ -53,7 +53,7 @@ class Writers:
         await self._there(self._workload.fill(size))
 
     async def start(self, writers: int = 1) -> None:
-        """Begin to write."""
+        """Start the writers."""
 
         async def start() -> None:
             self._workload.start(writers)
@@ -61,11 +61,11 @@ class Writers:
         await self._there(start())
 
     async def stop(self) -> TrafficReport:
-        """Let the last writes end and report."""
+        """Wait for the writes in flight, and return the statistics."""
         return await self._there(self._workload.stop())
 
     def report(self) -> TrafficReport:
-        """The figures so far."""
+        """Return the statistics of the writes so far."""
         return self._workload.report()
 
     async def _there(self, work: Coroutine[Any, Any, T]) -> T:

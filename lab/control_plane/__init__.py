@@ -14,27 +14,27 @@ from lab.processes import Component
 
 
 class ControlPlane(Protocol):
-    """What the rest of the lab, and the tests, need to know of a control plane."""
+    """The interface that the real and the simulated control plane offer to the lab and the tests."""
 
     version: str
     """`v1.34.4`, or `simulated`; known once it has started."""
     url: str
-    """Where it answers, seen from the process that started it; known once it has started."""
+    """The API server's address, as seen from the process that started it; set by `start`."""
     kubeconfig: Path
     """The administrator's kubeconfig (group system:masters) for that address."""
 
     @property
     def components(self) -> Mapping[str, Component]:
-        """Its processes by name, `kube-apiserver` in both kinds, for faults: kill, pause, start again."""
+        """The processes by name, so that faults can kill, pause or restart them; both kinds have `kube-apiserver`."""
 
     async def start(self) -> None:
-        """Start it and return when its API answers and its controllers work."""
+        """Start the control plane, and return when its API answers and its controllers are running."""
 
     async def until_ready(self) -> None:
         """Wait until the API server answers, after a component was started again."""
 
     async def stop(self) -> None:
-        """End everything it started."""
+        """Stop all processes of the control plane."""
 
 
 class ControlPlaneFailed(Exception):

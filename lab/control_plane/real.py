@@ -23,7 +23,7 @@ CONTROLLERS = (
     "persistentvolumeclaim-protection-controller,persistentvolume-protection-controller"
 )
 SERVICE_NETWORK = IPv4Network("10.96.0.0/16")
-READY_WITHIN = 240.0  # it needs 4 s of processor time, which a busy machine takes minutes to give
+READY_WITHIN = 240.0  # start-up needs 4 s of CPU time, which can take minutes on a busy machine
 ETCD_CLIENT_SOCKET = (
     "unix://etcd.sock:0"  # etcd 3.5.1 accepts this form only; relative to the working directory
 )
@@ -84,7 +84,7 @@ class RealControlPlane:
         self.version = await until_ready(self.kubeconfig, self.components["kube-apiserver"], READY_WITHIN)
 
     async def stop(self) -> None:
-        """End all of it: the API server is not asked, it would take seconds to drain its connections."""
+        """Kill all processes; in a graceful shutdown the API server would take seconds to drain its connections."""
         for name in ("kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"):
             if component := self.components.get(name):
                 await component.kill()
@@ -103,7 +103,7 @@ class RealControlPlane:
             "data-dir": "etcd",
             "unsafe-no-fsync": "true",  # the data is disposable
             "listen-client-urls": ETCD_CLIENT_SOCKET,
-            "advertise-client-urls": "http://localhost:2379",  # demanded, never dialled
+            "advertise-client-urls": "http://localhost:2379",  # required, but never used
             "listen-peer-urls": "unix://etcd-peer.sock:0",
         }
 
@@ -147,7 +147,7 @@ class RealControlPlane:
         }
 
     def _audit_flags(self) -> dict[str, object]:
-        """Log every request to a file, if asked, changes with their bodies: what the operation really sent."""
+        """Return the flags for an optional audit log of every request, including the bodies of write requests."""
         if self._audit_log is None:
             return {}
         policy = self.directory / "audit-policy.yaml"

@@ -1,4 +1,4 @@
-"""What both control planes need to serve: a port that nobody takes from them, and to know when they answer."""
+"""Helpers for both control planes: reserving a port, and waiting until the API server is ready."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOOPBACK = "127.0.0.1"
 
 
 def reserve_port(port: int | None = None) -> socket.socket:
-    """Bind a port of the loopback, a free one unless it is given, so that only a process of this user shares it.
+    """Reserve a loopback port, any free port by default, so that only processes of this user can also bind it.
 
     The socket does not listen: connections are refused while no server runs, and a server that is started again gets
     the same port (SO_REUSEPORT; `--permit-port-sharing` of kube-apiserver).
@@ -29,7 +29,7 @@ def reserve_port(port: int | None = None) -> socket.socket:
 
 
 async def until_ready(kubeconfig: Path, component: Component, within: float) -> str:
-    """Wait until an API server answers that it is ready; return the version it gives."""
+    """Wait until an API server reports that it is ready, and return its version."""
     with suppress(TimeoutError):
         async with asyncio.timeout(within), KubeClient.from_kubeconfig(kubeconfig, timeout=5.0) as client:
             while component.running:

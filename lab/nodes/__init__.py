@@ -1,6 +1,6 @@
-"""The lab's three nodes: what kubelet, containerd, the CNI plug-in and the cluster DNS do on a real one.
+"""The lab's simulated nodes, which stand in for the kubelet, containerd, the CNI plug-in and the cluster DNS.
 
-Only images.py knows etcd. A pod is a network namespace, a container a process in namespaces of its own, and the
-node agent reports about both through the Kubernetes API alone, so that it cannot tell a real API server from
-the simulated one.
+Only images.py is specific to etcd. A pod is a network namespace, and a container is a process in its own namespaces.
+The node agent reports on both only through the Kubernetes API, so it works the same with the real and the simulated API
+server.
 """

@@ -1,7 +1,7 @@
-"""One node of the admin cluster: it plays the kubelet.
+"""The node agent, which simulates the kubelet of one node of the admin cluster.
 
-It registers the node, renews its lease, watches the pods that are bound to it and gives each a worker. Stopping it
-is a kubelet's death: the lease runs out, exec stops to answer, and the pods run on.
+It registers the node, renews the node's lease, watches the pods bound to the node and starts a worker for each.
+Stopping the agent simulates a kubelet crash: the lease expires, exec stops responding, and the pods keep running.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from lab.pki import KeyPair
 
 LEASE_PERIOD = 2.0
 STATUS_PERIOD = 10.0
-"""A kubelet's nodeStatusUpdateFrequency."""
+"""The equivalent of a kubelet's nodeStatusUpdateFrequency."""
 RETRY = 0.2
 
 logger = logging.getLogger(__name__)
@@ -69,31 +69,31 @@ class NodeAgent:
 
     @property
     def running(self) -> bool:
-        """Whether the agent works; its pods may run without it."""
+        """Whether the agent is running; the node's pods can run without it."""
         return bool(self._loops)
 
     async def start(self) -> None:
-        """Register the node and begin to look after its pods."""
+        """Register the node and start managing its pods."""
         if self.running:
             return
         self.off, self.lost = False, []
         await self._server.start()
         await self._until_answered(self._register)
         works = (self._renew, self._stay_ready, self._follow_pods)
-        self._loops = [asyncio.create_task(self._forever(work)) for work in works]
+        self._loops = [asyncio.create_task(self._retry_forever(work)) for work in works]
 
     async def stop(self) -> None:
-        """Die: nothing is said to the API server, no pod is touched."""
+        """Simulate a kubelet crash: the API server is not notified, and the pods keep running."""
         await self._stop_working()
         await self._server.stop()
 
     async def freeze(self) -> None:
-        """Hang, like a kubelet that is stopped with a signal: who asks it something gets no answer at all."""
+        """Simulate a kubelet that was paused by a signal: requests to it get no response."""
         await self._stop_working()
         self._server.freeze()
 
     async def lose_power(self) -> None:
-        """Die with the machine: no process of its pods is left, and nobody says so to the API server."""
+        """Simulate a power loss: kill the agent and all pod processes, without notifying the API server."""
         await self.stop()
         self.off = True
         self.lost = [copy.copy(record) for record in self.runtime.records.values()]
@@ -115,10 +115,10 @@ class NodeAgent:
         await self._renew_lease()
 
     async def _stay_ready(self) -> None:
-        """Say so again where the node lifecycle controller has not seen the lease renewed for too long.
+        """Report the node as Ready again if the node lifecycle controller has missed the lease renewals for too long.
 
-        It cannot where its own watch broke with the API server; nobody but the kubelet takes that back
-        (https://kubernetes.io/docs/reference/node/node-status/#heartbeats).
+        The controller misses renewals when an API server outage breaks its watch, and only the kubelet sets the node
+        back to Ready (https://kubernetes.io/docs/reference/node/node-status/#heartbeats).
         """
         while True:
             await asyncio.sleep(STATUS_PERIOD)
@@ -145,14 +145,14 @@ class NodeAgent:
             await self._client.create("leases", lease, node_object.LEASE_NAMESPACE)
 
     async def _follow_pods(self) -> None:
-        """List, then watch from there; a watch that ends leads to another list."""
+        """List the node's pods, then watch them from that version; list again whenever the watch ends."""
         selector = f"spec.nodeName={self.identity.name}"
         found = await self._client.request("GET", "/api/v1/pods", params={"fieldSelector": selector})
         self._take_all(found["items"])
         version = found["metadata"]["resourceVersion"]
         async for kind, pod in self._client.watch("pods", fieldSelector=selector, resourceVersion=version):
             if kind == "DELETED":
-                self._gone(pod["metadata"]["uid"])
+                self._on_force_deleted(pod["metadata"]["uid"])
             else:
                 self._take(pod)
 
@@ -161,7 +161,7 @@ class NodeAgent:
             self._take(pod)
         for uid in self.runtime.records.keys() - {pod["metadata"]["uid"] for pod in pods}:
             self._worker(self.runtime.records[uid])
-            self._gone(uid)
+            self._on_force_deleted(uid)
 
     def _take(self, pod: Json) -> None:
         uid = pod["metadata"]["uid"]
@@ -170,8 +170,8 @@ class NodeAgent:
         record = self.runtime.records.setdefault(uid, PodRecord.of(pod))
         self._worker(record).update(pod)
 
-    def _gone(self, uid: str) -> None:
-        """The object was deleted by force: the processes are ended as if with the smallest grace period."""
+    def _on_force_deleted(self, uid: str) -> None:
+        """Handle a force-deleted pod: terminate its processes with the minimum grace period."""
         if uid in self._workers:
             self._workers[uid][0].end(1.0)
 
@@ -184,10 +184,10 @@ class NodeAgent:
         return self._workers[record.uid][0]
 
     async def _until_answered(self, work: Callable[[], object]) -> None:
-        await self._forever(work, once=True)
+        await self._retry_forever(work, once=True)
 
-    async def _forever(self, work: Callable[[], object], *, once: bool = False) -> None:
-        """Repeat what the API server refused or did not answer; a node agent never gives up."""
+    async def _retry_forever(self, work: Callable[[], object], *, once: bool = False) -> None:
+        """Retry indefinitely when the API server rejects a request or does not answer."""
         while True:
             with suppress(aiohttp.ClientError, TimeoutError):
                 try:

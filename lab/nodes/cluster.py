@@ -25,7 +25,7 @@ class UnknownPod(Exception):
 
 
 class Nodes:
-    """The kubelets and what they share; the supervisor, the faults and the workload look pods up here."""
+    """All node agents and their shared services; the supervisor, the faults and the workload look pods up here."""
 
     def __init__(self, names: Iterable[str], labels: dict[str, str], folders: Folders) -> None:
         self._names = tuple(names)
@@ -38,7 +38,7 @@ class Nodes:
         self._ready_only: set[tuple[str, str]] = set()
         """Headless Services that do not publish the addresses of pods that are not Ready."""
         self._selectors: dict[tuple[str, str], dict[str, str]] = {}
-        """Of the Services with an address of their own, which stands for any pod that is Ready."""
+        """The Services that have a cluster IP, which stands for any of their Ready pods."""
         self._turns = itertools.count()
         self._following: list[asyncio.Task[None]] = []
         self.agents: dict[str, NodeAgent] = {}
@@ -97,16 +97,16 @@ class Nodes:
         raise UnknownPod(f"no node runs a pod {namespace}/{name}")
 
     async def partition(self, namespace: str, one: str, other: str, *, cut: bool) -> None:
-        """Let two pods not reach each other, though everybody else reaches both; or take that back."""
+        """Block or unblock the traffic between two pods; both stay reachable from everywhere else."""
         (runtime, first), (_, second) = self.find(namespace, one), self.find(namespace, other)
         for record, peer in ((first, second), (second, first)):
             await runtime.set_route(record, peer.address, cut=cut)
 
     def _addresses(self, name: str, asker: str) -> list[str] | None:
-        """What a name resolves to: one pod of a headless service, or all of them; a pod knows itself at once."""
+        """Resolve a name to one or all pods of a headless Service; a pod resolves its own name without delay."""
         known: dict[str, list[str]] = {}
         namespace = name.removesuffix(f".svc.{CLUSTER_DOMAIN}").rpartition(".")[2]
-        for record in self._lost_with_a_name(namespace):
+        for record in self._lost_pods_in_dns(namespace):
             known[_pod_name(record)] = [record.address]
         for record in [item for item in self.records if item.namespace == namespace]:
             public = record.age >= self.pace.dns or record.address == asker
@@ -115,13 +115,13 @@ class Nodes:
                 known[_pod_name(record)] = [record.address]
         return known.get(name) or self._any_ready(name)
 
-    def _lost_with_a_name(self, namespace: str) -> list[PodRecord]:
-        """Nobody reports the end of a dead node's pods: a Service that publishes all pods still names them."""
+    def _lost_pods_in_dns(self, namespace: str) -> list[PodRecord]:
+        """Return a powered-off node's pods that are still in DNS, since no kubelet has reported that they ended."""
         lost = [item for agent in self.agents.values() for item in agent.lost if item.namespace == namespace]
         return [item for item in lost if item.address and (namespace, item.subdomain) not in self._ready_only]
 
     def _any_ready(self, name: str) -> list[str] | None:
-        """The pods behind a Service with an address of its own, another one first each time."""
+        """Return the Ready pods behind a Service with a cluster IP, starting with a different pod each time."""
         service, _, namespace = name.removesuffix(f".svc.{CLUSTER_DOMAIN}").partition(".")
         selector = self._selectors.get((namespace, service))
         if not selector:
@@ -137,7 +137,7 @@ class Nodes:
         return [_pod_name(item) for item in found] or None
 
     def _is_published(self, record: PodRecord) -> bool:
-        """Whether the pod's Service gives it a name now; a pod without a Service object has one, too."""
+        """Whether the pod has a DNS name now; a pod whose Service object does not exist also has one."""
         if (record.namespace, record.subdomain) in self._ready_only:
             return record.is_ready and not record.ending
         return bool(record.subdomain)

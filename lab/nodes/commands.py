@@ -1,4 +1,4 @@
-"""Runs one short command of the base system to its end."""
+"""Runs a short command of the base system and waits for it to exit."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 
 class CommandFailed(Exception):
-    """A command of the base system ended with an error; its words are the message."""
+    """A command of the base system failed; the message has its error output."""
 
 
 async def run(*argv: str, feed: str = "") -> str:

@@ -1,10 +1,11 @@
 """Starts processes inside namespaces: a container's first process, or an exec into a container.
 
-It plays runc. It is a script of its own, stdlib only, because namespaces are entered by whole processes: the
-supervisor must stay where it is. `python -I -S container_init.py SOCKET` waits for orders, since a Python that has
-to start costs more than most commands. For each it forks a helper, which forks the wanted process, reports its
-pid on the status descriptor and exits; the supervisor, a child subreaper, inherits the process and its exit
-status. The descriptor closes at a successful exec; what else comes before that is the reason of the failure.
+It simulates runc. It is a separate script that uses only the standard library, because a whole process enters a
+namespace and the supervisor must stay in its own. `python -I -S container_init.py SOCKET` keeps running and waits for
+requests, since starting Python takes longer than most commands. For each request it forks a helper, which forks the
+requested process, reports that pid on the status descriptor and exits. The supervisor, a child subreaper, inherits the
+process and its exit status. The descriptor closes when exec succeeds; any other text written to it is the reason for a
+failure.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ def _check(result: int, what: str) -> None:
 
 
 def mount(source: str, target: str, kind: str | None = None, flags: int = 0, data: str | None = None) -> None:
-    """mount(2); Python has no call for it."""
+    """Call mount(2), which Python's standard library does not wrap."""
     encoded = [part.encode() if part is not None else None for part in (source, target, kind, data)]
     _check(
         _libc.mount(encoded[0], encoded[1], encoded[2], ctypes.c_ulong(flags), encoded[3]), f"mount {target}"
@@ -89,9 +90,9 @@ def _bind(source: str, target: str, *, read_only: bool) -> None:
 
 
 def _bind_host(root: str, has_shell: bool) -> None:
-    """The programs of the host, read-only: an image of the smallest kind, with a shell and the core utilities.
+    """Mount the host's programs read-only, to imitate a minimal image with a shell and the core utilities.
 
-    Without a shell only the libraries, since not every etcd is linked statically.
+    An image without a shell gets only the libraries, since not every etcd is linked statically.
     """
     for path in (HOST_FOLDERS if has_shell else HOST_LIBRARIES) + HOST_SETTINGS:
         if os.path.exists(path):
@@ -121,7 +122,7 @@ def _write_files(root: str, files: dict[str, str]) -> None:
 
 
 def _enter_own_root(spec: dict[str, Any]) -> None:
-    """A root of its own on a tmpfs that only this mount namespace knows: it vanishes with the container."""
+    """Switch to a new root on a tmpfs that exists only in this mount namespace and vanishes with the container."""
     root = spec["root"]
     mount("none", "/", None, MS_REC | MS_PRIVATE)
     mount("tmpfs", root, "tmpfs", 0, "mode=755,size=256m")
@@ -146,7 +147,7 @@ def _exec(spec: dict[str, Any]) -> NoReturn:
     for name in (
         signal.SIGPIPE,
         signal.SIGXFSZ,
-    ):  # Python ignores both, and what is ignored stays so over an exec
+    ):  # Python ignores both signals, and an ignored signal stays ignored after exec
         signal.signal(name, signal.SIG_DFL)
     os.chdir(spec["cwd"])
     try:
@@ -156,7 +157,7 @@ def _exec(spec: dict[str, Any]) -> NoReturn:
 
 
 def _not_found(program: str) -> str:
-    """As runc says it."""
+    """Return the error for a missing executable, in runc's wording."""
     if "/" in program:
         return f'exec: "{program}": stat {program}: no such file or directory'
     return f'exec: "{program}": executable file not found in $PATH'
@@ -169,7 +170,7 @@ def _enter(path: str, kind: int) -> None:
 
 
 def _prepare_container(spec: dict[str, Any]) -> None:
-    """The pod's network namespace is shared by its containers; all else is the container's own."""
+    """Set up a container's namespaces; only the network namespace is shared with the pod's other containers."""
     _enter(spec["network"], CLONE_NEWNET)
     _check(_libc.unshare(CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID), "unshare")
     socket.sethostname(spec["hostname"])
@@ -195,8 +196,8 @@ def _tell_why(status: int, error: OSError) -> None:
     os.write(status, json.dumps({"errno": error.errno, "message": str(error)}).encode() + b"\n")
 
 
-def _carry_out(spec: dict[str, Any], status: int) -> None:
-    """Fork into the namespaces that the specification names, and report."""
+def _spawn(spec: dict[str, Any], status: int) -> None:
+    """Fork a process into the namespaces that the specification names, and report its pid."""
     try:
         (_prepare_exec if "target" in spec else _prepare_container)(spec)
         pid = os.fork()
@@ -212,27 +213,29 @@ def _carry_out(spec: dict[str, Any], status: int) -> None:
 
 
 def main() -> None:
-    """Carry out one order after the other, each with its streams, until the supervisor has gone."""
-    orders = socket.socket(fileno=int(sys.argv[1]))
+    """Serve requests one at a time, each with its own streams, until the supervisor exits."""
+    channel = socket.socket(fileno=int(sys.argv[1]))
     while True:
-        order, descriptors, _, _ = socket.recv_fds(orders, LONGEST_ORDER, STREAMS + 1)
-        if not order:
+        request, descriptors, _, _ = socket.recv_fds(channel, LONGEST_ORDER, STREAMS + 1)
+        if not request:
             return
-        for descriptor in descriptors:  # what a command inherits keeps its streams open after its end
+        for (
+            descriptor
+        ) in descriptors:  # an inherited descriptor would keep the streams open after the command exits
             os.set_inheritable(descriptor, False)
         *streams, status = descriptors
         try:
             helper = os.fork()
-        except OSError as error:  # the next order may find room
+        except OSError as error:  # the next request may succeed
             _tell_why(status, error)
         else:
             if not helper:
-                orders.close()
+                channel.close()
                 for number, stream in enumerate(streams):
                     os.dup2(stream, number)
-                _carry_out(json.loads(order), status)
+                _spawn(json.loads(request), status)
                 os._exit(0)
-            os.waitpid(helper, 0)  # only then is the wanted process the supervisor's
+            os.waitpid(helper, 0)  # only now is the requested process a child of the supervisor
         for descriptor in descriptors:
             os.close(descriptor)
 

@@ -29,14 +29,14 @@ RETRY_CONFIG = 0.3
 
 
 def back_off(failures_in_a_row: int) -> float:
-    """How long to wait before the next start: not at all after the first end, then 1, 2, 4 ... seconds."""
+    """Return the delay before a restart: none after the first exit, then 1, 2, 4 ... seconds."""
     if failures_in_a_row <= 1:
         return 0.0
     return min(FIRST_BACK_OFF * 2.0 ** (failures_in_a_row - 2), LONGEST_BACK_OFF)
 
 
 class ContainerWorker:
-    """One container, over all its runs."""
+    """Manages one container across all its restarts."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class ContainerWorker:
         self._report = report
 
     async def run(self, policy: str, directories: dict[str, Path]) -> int:
-        """Run it, and again as the restart policy says; return the exit code after which it is not started again."""
+        """Run the container, restarting it as the restart policy requires; return its final exit code."""
         container = self._container
         await self._pull()
         while True:
@@ -71,7 +71,7 @@ class ContainerWorker:
                 self._report()
 
     async def _pull(self) -> None:
-        """There are no images here; the tag `missing` stands for one that cannot be pulled, ever."""
+        """Simulate an image pull: every pull succeeds, except that the tag `missing` always fails."""
         if self._spec.get("image", "").endswith(MISSING_IMAGE):
             message = f'Back-off pulling image "{self._spec["image"]}": not found'
             self._wait("ImagePullBackOff", message)
@@ -92,7 +92,7 @@ class ContainerWorker:
             await asyncio.sleep(self._runtime.pace.restart)
 
     async def _variables(self) -> dict[str, str]:
-        """Read the variables for each start anew, as soon as the ConfigMaps and Secrets are there."""
+        """Read the environment variables before each start, waiting until the ConfigMaps and Secrets exist."""
         while True:
             try:
                 entries = await self._references.variables(self._spec, self._record.namespace)
@@ -112,7 +112,7 @@ class ContainerWorker:
         self._container.ended(exit_code)
 
     async def _probe(self) -> None:
-        """Startup first; readiness and liveness only after it."""
+        """Run the startup probe, and after its success the readiness and liveness probes."""
         startup = self._probe_of("startupProbe")
         if startup is not None and not await probes.has_started(startup, self._attempt(startup)):
             await self._kill(startup)
@@ -122,7 +122,7 @@ class ContainerWorker:
         await asyncio.gather(self._watch_readiness(), self._watch_liveness())
 
     def _probe_of(self, kind: str) -> Json | None:
-        """The probe, with an initial delay that a lab can afford."""
+        """Return the container's probe, with its initial delay shortened for the lab."""
         probe = self._spec.get(kind)
         if probe is None:
             return None
@@ -147,7 +147,7 @@ class ContainerWorker:
             await self._kill(probe)
 
     async def _kill(self, probe: Json) -> None:
-        """End the run with the grace period of the probe, or of the pod; the restart policy does the rest."""
+        """Terminate the container with the probe's or else the pod's grace period; the restart policy then applies."""
         grace = self._record.pod["spec"].get("terminationGracePeriodSeconds", 30)
         if process := self._container.process:
             process.signal(signal.SIGTERM)

@@ -1,6 +1,6 @@
 """The cluster DNS: names of Services and of the pods behind headless ones, answered from the pods that run now.
 
-It plays CoreDNS. etcd needs it twice: peers find each other as `kube-etcd-N.kube-etcd`, and accept a peer's
+It simulates CoreDNS. etcd needs it twice: peers find each other as `kube-etcd-N.kube-etcd`, and accept a peer's
 certificate only when one of its names resolves to the address that the connection came from. There is no cache, so
 a pod that was created again is found under its new address at once.
 """
@@ -20,11 +20,11 @@ TIME_TO_LIVE = 1
 HEADER = struct.Struct("!HHHHHH")
 
 Resolve = Callable[[str, str], list[str] | None]
-"""Addresses of a lower-case name without its final dot, for an asker's address; None if the name is unknown."""
+"""Resolves (lower-case name without the final dot, client address) to addresses, or None for an unknown name."""
 
 
 def parse_question(packet: bytes) -> tuple[str, int, bytes]:
-    """Return the name asked for, its type, and the question section as it stands."""
+    """Return the queried name, the query type, and the raw question section."""
     labels, position = [], HEADER.size
     while (length := packet[position]) != 0:
         labels.append(packet[position + 1 : position + 1 + length].decode("ascii"))
@@ -64,7 +64,7 @@ def address_of_reverse_name(name: str) -> str | None:
 
 
 class DnsServer(asyncio.DatagramProtocol):
-    """The server's socket; the names come from whoever knows the pods."""
+    """The DNS server's socket; the caller supplies the functions that resolve names."""
 
     def __init__(self, resolve: Resolve, reverse: Resolve) -> None:
         self._resolve = resolve
@@ -76,11 +76,11 @@ class DnsServer(asyncio.DatagramProtocol):
         await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, local_addr=(address, port))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Keep the socket, to answer by it."""
+        """Store the transport, which is needed to send replies."""
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        """Answer, unless the packet is no query at all."""
+        """Answer a query; ignore a packet that is not a query."""
         try:
             reply = answer(data, self._resolve, self._reverse, addr[0])
         except (IndexError, struct.error, UnicodeDecodeError):

@@ -39,7 +39,7 @@ def environment(pod: Json, entries: list[Json], record: PodRecord) -> dict[str, 
 
 
 def command(container: Json, variables: dict[str, str]) -> list[str]:
-    """The words to execute: command and args; of the images' own entrypoints only one exists here."""
+    """Return the command line from `command` and `args`; the entrypoint of only one image is simulated."""
     program = container.get("command") or entrypoint(container.get("image", ""))
     words = [*program, *container.get("args", [])]
     return [expand(word, variables) for word in words]

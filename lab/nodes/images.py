@@ -1,8 +1,8 @@
-"""What the image of a container has, where that matters: there are no images here, and most containers see the host's.
+"""Simulates the contents of the images that matter. There are no real images: most containers see the host's programs.
 
-etcd's own images have its three programs and nothing else: no shell, no `env`, no `rm`. Those of Kubernetes had a shell
-until etcd 3.6. That of bitnami/etcd has an entrypoint which changes the membership; Kubermatic's brings a program that
-does, and that runs in the image of etcd.
+etcd's own images have its three programs and nothing else: no shell, no `env`, no `rm`. Kubernetes' etcd images had a
+shell until etcd 3.6. The image bitnami/etcd has an entrypoint that changes the membership. Kubermatic's image supplies
+a launcher that also changes the membership, and that runs in etcd's image.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 TOOLS, PROGRAMS_FOLDER = "/opt/etcd/bin", "/usr/local/bin"
 
 WITH_NOTHING_ELSE = "registry.k8s.io/etcd:3.5"
-"""Than a shell."""
+"""The images that have a shell but no other utilities."""
 
 BITNAMI, BITNAMI_SCRIPTS = "docker.io/bitnami/etcd:", "/opt/bitnami/scripts/etcd"
 LAUNCHER = "quay.io/kubermatic/etcd-launcher:"
 
 
 def entrypoint(image: str) -> list[str]:
-    """What runs where the container has no command."""
+    """Return the image's entrypoint, which runs if the container has no command."""
     return [f"{BITNAMI_SCRIPTS}/entrypoint.sh"] if image.startswith(BITNAMI) else []
 
 
@@ -33,7 +33,7 @@ def has_shell(image: str) -> bool:
 
 
 def tools(image: str, folder: Path) -> list[Mount]:
-    """Where the container finds etcd's programs."""
+    """Return the mounts that provide etcd's programs in the container."""
     if has_shell(image):
         return [Mount(str(folder), TOOLS, read_only=True), *_scripts(image)]
     found = {
@@ -45,7 +45,7 @@ def tools(image: str, folder: Path) -> list[Mount]:
 
 
 def _scripts(image: str) -> list[Mount]:
-    """What plays the programs of an image, which are not etcd's."""
+    """Return the mounts of the scripts that simulate an image's programs other than etcd's."""
     if image.startswith(BITNAMI):
         return [Mount(str(Path(__file__).with_name("bitnami")), BITNAMI_SCRIPTS, read_only=True)]
     if image.startswith(LAUNCHER):
@@ -55,7 +55,7 @@ def _scripts(image: str) -> list[Mount]:
 
 
 def _binary(folder: Path, name: str) -> Path:
-    """The program itself: a script needs a shell, and some folders have one binary behind three of them."""
+    """Return the binary itself, not a wrapper script, which needs a shell; some folders wrap one binary three times."""
     with (folder / name).open("rb") as file:
         is_script = file.read(2) == b"#!"
     return folder / "etcd.bin" if is_script else folder / name

@@ -1,6 +1,6 @@
 """The HTTPS endpoint of a node, to which the API server forwards exec and logs.
 
-Like a kubelet it wants the API server's client certificate from whoever calls.
+Like a kubelet it requires the API server's client certificate from every caller.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 def server_context(ca: str, pair: KeyPair) -> ssl.SSLContext:
-    """TLS that refuses callers without a certificate of the admin cluster."""
+    """Return a TLS context that rejects clients without a certificate of the admin cluster."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(pair.certificate, pair.key)
@@ -33,7 +33,7 @@ def server_context(ca: str, pair: KeyPair) -> ssl.SSLContext:
 
 
 class KubeletApi:
-    """Serves one node; it can be closed and opened again while pods, and execs in them, go on."""
+    """The kubelet API of one node; it can be stopped and restarted while pods and exec commands keep running."""
 
     def __init__(self, runtime: Runtime, address: str, context: ssl.SSLContext) -> None:
         self._runtime = runtime
@@ -44,7 +44,7 @@ class KubeletApi:
         self._thawed = asyncio.Event()
 
     async def start(self) -> None:
-        """Listen on the node's address, and answer."""
+        """Start serving on the node's address."""
         self._thawed.set()
         if self._runner is not None:
             return
@@ -56,13 +56,13 @@ class KubeletApi:
         await web.TCPSite(self._runner, self._address, PORT, ssl_context=self._context).start()
 
     async def stop(self) -> None:
-        """Drop every connection; commands that run go on."""
+        """Close every connection; running commands continue."""
         if self._runner is not None:
             await self._runner.cleanup()
             self._runner = None
 
     def freeze(self) -> None:
-        """Answer nothing from now on, also not at the handshake, while connections are still accepted."""
+        """Stop responding, even to TLS handshakes, while still accepting connections."""
         self._thawed.clear()
 
     @web.middleware

@@ -1,7 +1,7 @@
-"""Starts processes inside namespaces and learns how they end. It plays containerd's shim.
+"""Starts processes inside namespaces and collects their exit status. It simulates containerd's shim.
 
-A started process belongs to a container's PID namespace, while its exit status belongs to us: the supervisor is a
-child subreaper, so whatever a helper of `container_init` leaves behind becomes the supervisor's own child.
+A started process belongs to a container's PID namespace, but the supervisor receives its exit status: the supervisor is
+a child subreaper, so it inherits each process that a helper of `container_init` forks.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class ContainerProcess:
     files: dict[str, str] = field(default_factory=dict)
     mounts: list[Mount] = field(default_factory=list)
     has_shell: bool = True
-    """Whether it sees the programs of the host, or its libraries only."""
+    """Whether the container sees the host's programs, or only the host's libraries."""
     tty: bool = False
 
 
@@ -88,11 +88,11 @@ class Process:
 
     @property
     def running(self) -> bool:
-        """Whether it has not ended; a stopped process runs."""
+        """Whether the process has not exited; a process that SIGSTOP has paused counts as running."""
         return self.exit_code is None
 
     async def wait(self) -> int:
-        """Wait for the end and return the exit code as a shell tells it: 128 and the signal for a kill."""
+        """Wait for the process and return its exit code as a shell does: 128 plus the signal number if killed."""
         await self._ended.wait()
         assert self.exit_code is not None  # noqa: S101 - set before the event
         return self.exit_code
@@ -114,14 +114,14 @@ class Process:
 
 
 class Launcher:
-    """Gives orders to one `container_init`, which serves all nodes of a lab."""
+    """Sends requests to the one `container_init` process that serves all nodes of a lab."""
 
     def __init__(self) -> None:
         self._orders: socket.socket | None = None
         self._process: asyncio.subprocess.Process | None = None
 
     async def start(self) -> None:
-        """Start it, where the nodes' network and mounts are seen."""
+        """Start `container_init`; call this in the namespaces that have the nodes' network and mounts."""
         self._orders, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             words = [sys.executable, "-I", "-S", str(SCRIPT), str(theirs.fileno())]
@@ -130,7 +130,7 @@ class Launcher:
             )
 
     async def stop(self) -> None:
-        """Let it end; what it has started runs on."""
+        """Stop `container_init`; the processes that it started keep running."""
         if self._orders is not None and self._process is not None:
             self._orders.close()
             await self._process.wait()
@@ -144,7 +144,7 @@ class Launcher:
         stdout: Stream = asyncio.subprocess.DEVNULL,
         stderr: Stream = asyncio.subprocess.DEVNULL,
     ) -> Process:
-        """Start a process inside its namespaces; it executes its program when this returns."""
+        """Start a process inside its namespaces, and return once the process is executing its program."""
         if self._orders is None:
             raise StartFailed(0, "the lab is ending")
         reading, writing = os.pipe()
@@ -154,11 +154,13 @@ class Launcher:
             socket.send_fds(self._orders, [json.dumps(asdict(wanted)).encode()], [*streams, writing])
         except OSError as error:
             os.close(reading)
-            raise StartFailed(error.errno or 0, f"the process helper takes no order: {error}") from error
+            raise StartFailed(
+                error.errno or 0, f"cannot send the request to container_init: {error}"
+            ) from error
         finally:
             os.close(nothing)
             os.close(writing)
-        return await uninterrupted(_started(reading))  # what nobody reaps keeps its container from ending
+        return await uninterrupted(_started(reading))  # an unreaped process keeps its container from exiting
 
 
 def _descriptor(stream: Stream, nothing: int) -> int:

@@ -1,6 +1,6 @@
 """The pod network of the lab: a bridge that all nodes and pods share, inside the lab's own network namespace.
 
-It plays the CNI plug-in. As on a real cluster every pod has an address and a loopback of its own, and a pod that
+It simulates the CNI plug-in. As on a real cluster every pod has an address and a loopback of its own, and a pod that
 is created again gets a new address. Nothing is routed: neither pods nor nodes can be reached from the host.
 """
 
@@ -29,7 +29,7 @@ class Sandbox:
 
     @property
     def network(self) -> str:
-        """The path by which others enter the network namespace."""
+        """The path through which other processes enter the network namespace."""
         return f"/proc/{self.process.pid}/ns/net"
 
 
@@ -48,7 +48,9 @@ class PodNetwork:
         lines = ["link set lo up", f"link add {BRIDGE} type bridge", f"link set {BRIDGE} up"]
         lines.append(f"addr add {GATEWAY}/{POD_NETWORK.prefixlen} dev {BRIDGE}")
         lines += [f"addr add {address}/{NODE_NETWORK.prefixlen} dev {BRIDGE}" for address in addresses]
-        lines.append(f"route add default dev {BRIDGE}")  # leads nowhere; a real API server wants to see one
+        lines.append(
+            f"route add default dev {BRIDGE}"
+        )  # leads nowhere, but a real API server needs a default route
         await self._batch(lines)
         return addresses
 
@@ -76,21 +78,21 @@ class PodNetwork:
         return Sandbox(pause, str(address), link)
 
     async def remove(self, sandbox: Sandbox) -> None:
-        """Take the link away and let the namespace go; idempotent."""
+        """Delete the pod's link and release its network namespace; idempotent."""
         if sandbox.process.returncode is None:
             sandbox.process.kill()
             await sandbox.process.wait()
         try:
             await self._batch([f"link del {sandbox.link}"])
-        except commands.CommandFailed:  # the kernel took it away with the namespace
+        except commands.CommandFailed:  # the kernel removed the link with the namespace
             return
 
     async def set_link(self, sandbox: Sandbox, *, up: bool) -> None:
-        """Cut the pod off from everybody, its node included, or connect it again."""
+        """Disconnect the pod from the network, even from its own node, or reconnect it."""
         await self._batch([f"link set {sandbox.link} {'up' if up else 'down'}"])
 
     async def set_route(self, sandbox: Sandbox, address: str, *, cut: bool) -> None:
-        """Let what the pod sends to an address go nowhere; without `cut` it reaches every address again."""
+        """Drop the pod's packets to an address; with `cut=False`, make every address reachable again."""
         line = f"route replace blackhole {address}" if cut else "route flush type blackhole"
         await self._batch([line], self._nsenter, f"--net={sandbox.network}")
 

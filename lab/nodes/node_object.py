@@ -22,7 +22,7 @@ def node(name: str, labels: dict[str, str]) -> Json:
 
 
 def status(address: str) -> Json:
-    """A healthy node's status; the node lifecycle controller takes the taint away when it sees it."""
+    """A healthy node's status, which makes the node lifecycle controller remove the `not-ready` taint."""
     return {
         "addresses": [{"type": "InternalIP", "address": address}],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": PORT}},
@@ -62,7 +62,7 @@ def _node_info() -> Json:
 
 
 def lease(name: str) -> Json:
-    """The heartbeat; 40 seconds after the last one the node counts as unreachable."""
+    """The node's Lease, its heartbeat; 40 seconds after the last renewal the node counts as unreachable."""
     renewed = now().astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     return {
         "apiVersion": "coordination.k8s.io/v1",

@@ -1,7 +1,7 @@
-"""How slow a real node is, where slowness decides what happens.
+"""The delays of a real node that affect the outcome of a replacement.
 
-A lab without these delays is too kind: a member that is started too early is found out before anybody took it for
-Ready, and the runbook as it is written loses no quorum. While a lab comes up nobody wants to wait for them.
+Without these delays a lab hides failures: a member that is started too early exits before it is reported Ready, and the
+runbook as written does not lose the quorum. The delays are off while a lab starts, to save time.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ class Pace:
     """The delays of one lab, shared by its nodes; `like_a_cluster` turns them on."""
 
     dns: float = 0.0
-    """The DNS does not know a new pod's address at once: its peers refuse it until then."""
+    """The time until DNS resolves a new pod's address; the member's peers reject it until then."""
     notice: float = 0.0
-    """A node does not see a container's start at once: a run that is shorter is never Ready."""
+    """The time until a node notices that a container has started; a container that exits sooner is never Ready."""
     restart: float = 0.0
-    """A container that ended is started again after a moment, also the first time."""
+    """The minimum time before an exited container is restarted, even on the first restart."""
     initial_delay: float = 0.0
-    """The part of a startup or readiness probe's initial delay that is waited out."""
+    """The fraction of a startup or readiness probe's initial delay that the lab waits."""
     tear_down: float = 0.0
-    """From the end of a pod's containers to the end of the object: volumes, cgroups."""
+    """The time from the exit of a pod's containers to the deletion of the Pod, spent on volumes and cgroups."""
 
     def like_a_cluster(self) -> None:
-        """About what was measured on three nodes with kubelet and containerd (docs/runbook.md)."""
+        """Set the delays to about the values measured on three nodes with kubelet and containerd (docs/runbook.md)."""
         self.dns, self.notice, self.restart, self.tear_down = 1.4, 0.5, 1.4, 0.5
         self.initial_delay = 0.1  # as short as the delays of a crash loop

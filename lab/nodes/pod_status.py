@@ -36,7 +36,7 @@ def pod_status(record: PodRecord, node_address: str) -> Json:
 
 
 def ready(status: Json) -> str | None:
-    """What a status says of the condition Ready; None where it has none."""
+    """Return the Ready condition of a pod status; None if the status has no such condition."""
     found = [item["status"] for item in status.get("conditions", []) if item["type"] == "Ready"]
     return found[0] if found else None
 
@@ -70,7 +70,7 @@ def _container_status(spec: Json, container: ContainerRecord) -> Json:
 
 
 def _state(container: ContainerRecord) -> Json:
-    if container.process is not None:  # an end that has not been recorded yet does not show
+    if container.process is not None:  # an exit is not reported until it has been recorded
         return {"running": {"startedAt": timestamp(container.started_at)}}
     if container.finished and not container.waiting:
         return {"terminated": _terminated(container.finished)}
@@ -119,7 +119,7 @@ def _conditions(pod: Json, record: PodRecord, phase: str) -> list[Json]:
 
 
 def _condition(record: PodRecord, kind: str, holds: bool, otherwise: Json) -> Json:
-    """The condition, with the time of its last change kept while it does not change."""
+    """Build a condition, keeping its lastTransitionTime if its status has not changed."""
     status = "True" if holds else "False"
     known = record.conditions.get(kind)
     changed = known["lastTransitionTime"] if known and known["status"] == status else timestamp(now())

@@ -1,7 +1,7 @@
-"""Takes one pod from bound to gone: it plays the kubelet's pod worker.
+"""Simulates the kubelet's pod worker, which manages one pod from its binding to its deletion.
 
-Volumes, network, init containers, containers; SIGTERM, the grace period and SIGKILL when the pod is deleted, and only
-then the end of the object.
+It sets up volumes and the network, then runs the init containers and the containers. When the pod is deleted it sends
+SIGTERM, waits for the grace period, sends SIGKILL, and only then removes the Pod object.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 
 
 class PodWorker:
-    """One pod of one node, from the moment the agent sees it."""
+    """Manages one pod on one node, from the moment the node agent sees the pod."""
 
     def __init__(
         self, record: PodRecord, runtime: Runtime, mounts: Volumes, client: KubeClient, address: str
@@ -47,7 +47,7 @@ class PodWorker:
         self._reported: Json = {}
 
     def update(self, pod: Json) -> None:
-        """Take a newer state of the object; a deletion starts the end, a shorter grace period hurries it."""
+        """Apply a newer version of the Pod: a deletion starts termination; a shorter grace period speeds it up."""
         self.record.pod = pod
         if self._is_overwritten():
             self._changed.set()
@@ -55,15 +55,15 @@ class PodWorker:
             self.end(float(pod["metadata"].get("deletionGracePeriodSeconds", 0)))
 
     def end(self, grace: float) -> None:
-        """End the pod within so many seconds from now."""
+        """Terminate the pod within this many seconds."""
         if self._grace is None or grace < self._grace:
             self._grace = grace
             self._grace_changed.set()
 
     async def run(self) -> None:
-        """Keep the pod running until its deletion, then end it and delete the object."""
+        """Keep the pod running until it is deleted, then terminate its containers and remove the Pod object."""
         reporting = asyncio.create_task(self._report_changes())
-        living = asyncio.create_task(self._live())
+        living = asyncio.create_task(self._sync())
         try:
             await self._grace_changed.wait()
             await cancelled(living)
@@ -74,8 +74,8 @@ class PodWorker:
         finally:
             await cancelled(living, reporting)
 
-    async def _live(self) -> None:
-        """The pod's life; what goes wrong in it is logged and tried again, as a kubelet syncs a pod again."""
+    async def _sync(self) -> None:
+        """Set up and run the pod; log errors and retry, as a kubelet's pod sync does."""
         while True:
             try:
                 await self._run_containers()
@@ -86,7 +86,7 @@ class PodWorker:
                 return
 
     async def _run_containers(self) -> None:
-        """The init containers one after the other, until each has succeeded; then all others together."""
+        """Run the init containers in order, each until it succeeds, then all other containers concurrently."""
         directories = await self._mounted()
         await uninterrupted(self._runtime.create_sandbox(self.record))
         self._changed.set()
@@ -104,7 +104,7 @@ class PodWorker:
         return ContainerWorker(spec, self.record, self._runtime, self._references, self._changed.set)
 
     async def _mounted(self) -> dict[str, Path]:
-        """Mount the volumes, as soon as what they need is there; the pod is in ContainerCreating until then."""
+        """Mount the volumes once the objects that they need exist; until then the pod is in ContainerCreating."""
         while True:
             try:
                 return await self._volumes.mount(self.record.pod, self.record)
@@ -115,7 +115,7 @@ class PodWorker:
                 await asyncio.sleep(RETRY_MOUNT)
 
     async def _end_containers(self) -> None:
-        """SIGTERM to all, SIGKILL to those that still run when the grace period is over."""
+        """Send SIGTERM to all containers, and SIGKILL to those still running after the grace period."""
         self.record.ending = True
         for process in self.record.processes:
             process.signal(signal.SIGTERM)
@@ -128,7 +128,7 @@ class PodWorker:
                 container.ended(await container.process.wait())
 
     async def _wait_out_grace(self) -> None:
-        """Until all containers ended or the grace period is over, which another deletion may have shortened."""
+        """Wait until all containers have exited or the grace period, which a later deletion can shorten, is over."""
         clock = asyncio.get_running_loop().time
         started = clock()
         ended = asyncio.create_task(self._all_ended())
@@ -144,13 +144,13 @@ class PodWorker:
             await process.wait()
 
     async def _finish(self) -> None:
-        """The last status, then the end of the object: what a StatefulSet waits for to create the next."""
+        """Report the final status and remove the Pod object; only then does a StatefulSet recreate the pod."""
         await self._patch_status()
         await asyncio.sleep(self._runtime.pace.tear_down)
         await self._runtime.remove(self.record)
         self._volumes.unmount(self.record)
         options: Json = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.record.uid}}
-        await self._insist(
+        await self._retry_until_answered(
             lambda: self._client.delete("pods", self.record.name, self.record.namespace, options)
         )
 
@@ -165,7 +165,7 @@ class PodWorker:
         if status == self._reported and not self._is_overwritten():
             return
         body: Json = {"metadata": {"uid": self.record.uid}, "status": status}
-        await self._insist(
+        await self._retry_until_answered(
             lambda: self._client.patch(
                 "pods", self.record.name, body, self.record.namespace, subresource="status"
             )
@@ -173,13 +173,13 @@ class PodWorker:
         self._reported = status
 
     def _is_overwritten(self) -> bool:
-        """Whether the node lifecycle controller, for which a node was silent, has made a pod unready that is not."""
+        """Whether the node lifecycle controller marked this ready pod as not Ready while the node was unreachable."""
         if not self._reported:
             return False
         return ready(self.record.pod.get("status", {})) != ready(self._reported)
 
-    async def _insist(self, request: Callable[[], Awaitable[Json]]) -> None:
-        """Until the API server answers; gone or replaced by another pod of that name is an answer, too."""
+    async def _retry_until_answered(self, request: Callable[[], Awaitable[Json]]) -> None:
+        """Retry a request until the API server answers; a deleted or recreated pod also counts as an answer."""
         while True:
             try:
                 await request()

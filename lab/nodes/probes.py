@@ -21,7 +21,7 @@ Exec = Callable[[list[str]], Awaitable[int]]
 
 
 def attempt_of(probe: Json, container: Json, address: str, execute: Exec) -> Attempt:
-    """The check that a probe asks for; it may hang, its time limit is somebody else's."""
+    """Return a function that runs the probe once. It may hang, so the caller must apply the timeout."""
     if action := probe.get("httpGet"):
         scheme = action.get("scheme", "HTTP").lower()
         host = action.get("host") or address
@@ -56,7 +56,7 @@ async def _connect(host: str, port: int) -> bool:
 
 
 async def watch(probe: Json, attempt: Attempt, report: Callable[[bool], None]) -> None:
-    """Probe for ever; report each change of the answer, after as many results in a row as the probe asks for."""
+    """Probe forever, and report each change of the result once the probe's threshold is reached."""
     period = float(probe.get("periodSeconds", 10))
     needed = {True: probe.get("successThreshold", 1), False: probe.get("failureThreshold", 3)}
     ready, streak = False, 0
@@ -71,7 +71,7 @@ async def watch(probe: Json, attempt: Attempt, report: Callable[[bool], None]) -
 
 
 async def has_started(probe: Json, attempt: Attempt) -> bool:
-    """Wait for the first success of a startup probe; False when its failures would have used up its threshold."""
+    """Wait for the first success of a startup probe; return False after the time that its failure threshold allows."""
     period = float(probe.get("periodSeconds", 10))
     await asyncio.sleep(probe.get("initialDelaySeconds", 0))
     clock = asyncio.get_running_loop().time
@@ -84,7 +84,7 @@ async def has_started(probe: Json, attempt: Attempt) -> bool:
 
 
 async def until_dead(probe: Json, attempt: Attempt) -> None:
-    """Return when a liveness probe has failed as many times in a row as it may."""
+    """Return when a liveness probe has reached its failure threshold."""
     clock, failures = asyncio.get_running_loop().time, 0
     await asyncio.sleep(probe.get("initialDelaySeconds", 0))
     while True:

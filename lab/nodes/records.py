@@ -1,6 +1,6 @@
-"""What a node knows about its pods apart from the API: it plays containerd's and the kubelet's own memory.
+"""A node's local state of its pods, which on a real node containerd and the kubelet keep.
 
-A node agent that is stopped leaves its pods running; started again it finds them here, restart counts included.
+A stopped node agent leaves its pods running. After a restart the agent finds them here, with their restart counts.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from lab.nodes.network import Sandbox
 Json = dict[str, Any]
 
 STABLE_AFTER = 20.0
-"""A run of so many seconds ends a series of failures: the next restart waits for nothing."""
+"""A container that runs for this many seconds resets its back-off: its next restart is immediate."""
 
 
 def now() -> datetime.datetime:
@@ -45,7 +45,7 @@ class Terminated:
 
 @dataclass
 class ContainerRecord:
-    """One container over all its runs."""
+    """The state of one container across all its restarts."""
 
     name: str
     process: Process | None = None
@@ -55,7 +55,7 @@ class ContainerRecord:
     last: Terminated | None = None
     restarts: int = 0
     started: bool = False
-    """Whether its startup probe has succeeded, or it has none."""
+    """Whether the container's startup probe has succeeded; also true if it has no startup probe."""
     ready: bool = False
     waiting: str = "ContainerCreating"
     waiting_message: str = ""
@@ -66,11 +66,11 @@ class ContainerRecord:
 
     @property
     def running(self) -> bool:
-        """Whether its current run goes on."""
+        """Whether the container is running."""
         return self.process is not None and self.process.running
 
     def began(self, process: Process) -> None:
-        """A run started: the first, or another after the end of the one before."""
+        """Record that the container has started or restarted."""
         if self.container_id:
             self.restarts += 1
         self.last = self.finished or self.last
@@ -80,12 +80,12 @@ class ContainerRecord:
         self.waiting = self.waiting_message = ""
 
     def ended(self, exit_code: int) -> None:
-        """The current run ended."""
+        """Record that the container has exited."""
         reason = "Completed" if exit_code == 0 else "Error"
         self._finish(Terminated(exit_code, reason, self.started_at, now(), self.container_id))
 
     def not_started(self, message: str) -> None:
-        """A run could not start: no such program, for example."""
+        """Record that the container could not start, for example because its program is missing."""
         moment = now()
         if self.container_id:
             self.restarts += 1
@@ -152,22 +152,22 @@ class PodRecord:
 
     @property
     def is_ready(self) -> bool:
-        """Whether every container is."""
+        """Whether every container of the pod is ready."""
         return all(item.ready for item in self.containers.values())
 
     @property
     def age(self) -> float:
-        """For how many seconds something has run under the pod's address."""
+        """The number of seconds for which a container has run at the pod's address."""
         return time.monotonic() - self.running_since if self.running_since else 0.0
 
     @property
     def address(self) -> str:
-        """The pod's address, or nothing before it has one."""
+        """The pod's IP address; empty until one is assigned."""
         return self.sandbox.address if self.sandbox else ""
 
     @property
     def processes(self) -> list[Process]:
-        """The processes of its containers that run."""
+        """The processes of the pod's running containers."""
         return [
             item.process for item in self.all_containers.values() if item.process and item.process.running
         ]

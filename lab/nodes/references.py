@@ -12,11 +12,11 @@ Files = dict[str, bytes]
 
 
 class NotThere(Exception):
-    """What the pod needs does not exist yet, or is not ready. Tried again later."""
+    """An object that the pod needs does not exist yet or is not ready; the caller retries later."""
 
 
 class References:
-    """The objects of the API that the pods of a node name."""
+    """Reads the API objects that the pods of a node refer to."""
 
     def __init__(self, client: KubeClient) -> None:
         self._client = client
@@ -35,7 +35,7 @@ class References:
         return selected({key: base64.b64decode(text) for key, text in found.items()}, reference)
 
     async def config_map(self, reference: Json, namespace: str) -> Files:
-        """The content of a ConfigMap, in the same way."""
+        """The content of a ConfigMap, under the paths that `items` gives to its keys."""
         found = await self._data("configmaps", reference["name"], namespace, reference)
         return selected({key: text.encode() for key, text in found.items()}, reference)
 
@@ -101,7 +101,7 @@ def selected(data: Mapping[str, bytes], reference: Json) -> Files:
 
 
 def field(pod: Json, record: PodRecord, path: str) -> str:
-    """A field of the pod, as the downward API tells it."""
+    """Return a field of the pod, as the downward API exposes it."""
     fields = {
         "metadata.name": record.name,
         "metadata.namespace": record.namespace,

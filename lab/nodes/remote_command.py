@@ -35,7 +35,7 @@ def success() -> Json:
 
 
 def non_zero(exit_code: int) -> Json:
-    """The Status of a command that ended otherwise; only the cause carries the code."""
+    """The Status of a command with a non-zero exit code; the code is only in the Status's cause."""
     return {
         "metadata": {},
         "status": "Failure",
@@ -60,7 +60,7 @@ def not_started(message: str) -> Json:
 
 @dataclass(frozen=True)
 class Request:
-    """What one exec asks for."""
+    """The parameters of one exec request."""
 
     record: PodRecord
     container: str
@@ -72,7 +72,7 @@ class Request:
 
 
 class RemoteCommand:
-    """One exec: a process in the container, and a WebSocket that may go away before it."""
+    """One exec session: a process in the container, and a WebSocket that may close before the process exits."""
 
     def __init__(self, request: Request, runtime: Runtime, socket: web.WebSocketResponse) -> None:
         self._request = request
@@ -83,8 +83,8 @@ class RemoteCommand:
         self._pumps: list[asyncio.Task[None]] = []
 
     async def run(self) -> None:
-        """Run the command to its end and report it, to whoever still listens."""
-        await self._send(STDOUT, b"")  # as a kubelet does: the client learns that the connection stands
+        """Run the command until it exits, and send its Status if the client is still connected."""
+        await self._send(STDOUT, b"")  # as a kubelet does, to confirm the connection to the client
         try:
             process = await (self._start_in_terminal() if self._request.tty else self._start())
         except StartFailed as error:
@@ -156,7 +156,7 @@ class RemoteCommand:
         transport.close()
 
     async def _listen(self) -> None:
-        """Take input from the client; its going away changes nothing for the command."""
+        """Read input from the client; the command keeps running if the client disconnects."""
         async for message in self._socket:
             if message.type is WSMsgType.BINARY and message.data:
                 self._received(message.data[0], message.data[1:])

@@ -1,6 +1,6 @@
-"""Runs the pods of one node as processes: it plays containerd and its runtime.
+"""Runs the pods of one node as processes: it simulates containerd and its runtime.
 
-It outlives the node agent, as containerd outlives a kubelet: an agent that is gone leaves pods as they are.
+It outlives the node agent, as containerd outlives a kubelet: the pods keep running when the agent stops.
 """
 
 from __future__ import annotations
@@ -42,19 +42,19 @@ class Runtime:
         self._launcher = launcher
 
     def find(self, namespace: str, name: str) -> PodRecord | None:
-        """The pod of this name; of two with one name (one is going), the younger."""
+        """Return the pod with this name; if an older pod of that name is still terminating, return the newer pod."""
         found = [item for item in self.records.values() if (item.namespace, item.name) == (namespace, name)]
         return found[-1] if found else None
 
     async def create_sandbox(self, record: PodRecord) -> None:
-        """Give the pod its network; kept over restarts of its containers."""
+        """Create the pod's network namespace, which is kept across container restarts."""
         if record.sandbox is None:
             record.sandbox = await self._network.create()
 
     async def start(
         self, spec: Json, record: PodRecord, variables: dict[str, str], mounts: list[Mount]
     ) -> None:
-        """Start one run of a container; a run that cannot start is recorded as one that ended."""
+        """Start a container; a failure to start is recorded as a termination."""
         assert record.sandbox is not None  # noqa: S101 - the pod got its network before
         container = record.all_containers[spec["name"]]
         container.environment = variables
@@ -104,19 +104,19 @@ class Runtime:
         return await self._launcher.launch(wanted, stdin=stdin, stdout=stdout, stderr=stderr)
 
     async def remove(self, record: PodRecord) -> None:
-        """Forget a pod whose containers have ended, and its network."""
+        """Remove the record and the network of a pod whose containers have exited."""
         if record.sandbox is not None:
             await self._network.remove(record.sandbox)
             record.sandbox = None
         self.records.pop(record.uid, None)
 
     async def set_link(self, record: PodRecord, *, up: bool) -> None:
-        """Cut the pod off the network, or connect it again."""
+        """Disconnect the pod from the network, or reconnect it."""
         if record.sandbox is not None:
             await self._network.set_link(record.sandbox, up=up)
 
     async def set_route(self, record: PodRecord, address: str, *, cut: bool) -> None:
-        """Let the pod not reach an address, or every address again."""
+        """Block the pod's traffic to an address, or remove all such blocks."""
         if record.sandbox is not None:
             await self._network.set_route(record.sandbox, address, cut=cut)
 

@@ -1,4 +1,4 @@
-"""Two small rules about asyncio tasks that every part of a node agent follows."""
+"""Helpers for the cancellation of asyncio tasks, used throughout the node agent."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 async def cancelled(*tasks: asyncio.Task[Any]) -> None:
-    """Cancel tasks and return when they have ended, whatever they ended with."""
+    """Cancel tasks and wait until they have finished, ignoring their results and exceptions."""
     for task in tasks:
         task.cancel()
     if tasks:
@@ -18,7 +18,7 @@ async def cancelled(*tasks: asyncio.Task[Any]) -> None:
 
 
 async def uninterrupted(work: Coroutine[Any, Any, T]) -> T:
-    """Finish a piece of work even if the caller is cancelled meanwhile: half a started container is nobody's."""
+    """Finish the work even if the caller is cancelled; otherwise a half-started container would never be cleaned up."""
     task = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(task)

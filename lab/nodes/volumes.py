@@ -1,8 +1,8 @@
 """Resolves a pod's volumes to directories, as a kubelet and its volume plug-ins do.
 
-A PersistentVolume is a directory: of its node for `local` and `hostPath` (what is on a node's disk is found there
-again, and nowhere else), of the lab for a network disk (`csi`), which moves with its pod. Nothing enforces
-ReadWriteOnce between two pods of one node: it does not on a real one either.
+A `local` or `hostPath` PersistentVolume is a directory of one node, and its data is available only on that node. A
+network disk (`csi`) is a directory of the lab, and moves with its pod. ReadWriteOnce is not enforced between two pods
+on the same node, just as on a real node.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Volumes:
         }
 
     def unmount(self, record: PodRecord) -> None:
-        """Remove what lives only as long as the pod."""
+        """Remove the pod's ephemeral volumes."""
         shutil.rmtree(self._pods / record.uid, ignore_errors=True)
 
     async def _prepare(self, volume: Json, pod: Json, record: PodRecord) -> Path:

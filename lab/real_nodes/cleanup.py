@@ -74,9 +74,9 @@ async def _delete_all(client: KubeClient, path: str) -> None:
     left: list[Json] = (await client.request("GET", path))["items"]
     doomed = {item["metadata"]["uid"] for item in left}
     while left:
-        await _unless_gone(client, "DELETE", path, AT_ONCE)
+        await _request_ignoring_404(client, "DELETE", path, AT_ONCE)
         for metadata in (item["metadata"] for item in left if item["metadata"].get("finalizers")):
-            await _unless_gone(
+            await _request_ignoring_404(
                 client, "PATCH", f"{path}/{metadata['name']}", {"metadata": {"finalizers": None}}
             )
         left = [
@@ -84,7 +84,7 @@ async def _delete_all(client: KubeClient, path: str) -> None:
         ]
 
 
-async def _unless_gone(client: KubeClient, method: str, path: str, body: Json) -> None:
+async def _request_ignoring_404(client: KubeClient, method: str, path: str, body: Json) -> None:
     content_type = MERGE_PATCH if method == "PATCH" else "application/json"
     try:
         await client.request(method, path, body=body, content_type=content_type)

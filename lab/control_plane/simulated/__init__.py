@@ -1,4 +1,4 @@
-"""A Kubernetes API server with the controllers that the operation meets, in one small process of our own.
+"""A simulated Kubernetes API server with the controllers that affect a replacement, in one small process.
 
 This module starts it as a process, so that it can be killed and paused like a real one; the server is in
 `__main__`.
@@ -30,7 +30,7 @@ NODE_GRACE = 50.0  # the real controller's default
 
 
 class SimulatedControlPlane:
-    """Plays kube-apiserver, kube-controller-manager and kube-scheduler; a journal outlives the process."""
+    """Simulates kube-apiserver, kube-controller-manager and kube-scheduler; a journal keeps objects across restarts."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class SimulatedControlPlane:
 
     @property
     def components(self) -> Mapping[str, Component]:
-        """The one process, under the name of the one that a fault would be for."""
+        """The single process, named `kube-apiserver` so that faults can address it as in a real control plane."""
         return {"kube-apiserver": self._component}
 
     async def start(self) -> None:
@@ -68,7 +68,7 @@ class SimulatedControlPlane:
             raise
 
     async def until_ready(self) -> None:
-        """Wait until it answers, at the start or after it was started again."""
+        """Wait until the API server answers, after the first start or a restart."""
         await until_ready(self.kubeconfig, self._component, READY_WITHIN)
 
     async def stop(self) -> None:

@@ -41,9 +41,10 @@ def arguments() -> argparse.Namespace:
 
 
 def tls(options: argparse.Namespace) -> ssl.SSLContext:
-    """Serve with our certificate, and verify the client's if there is one: without one the answer is 401.
+    """Build the server's TLS context, which verifies a client certificate if one is sent; none means 401.
 
-    Its time is looked at later: the real one ends no handshake over it, it answers 401, too.
+    The validity period is checked later: the real API server also completes the handshake with an expired certificate,
+    and then answers 401.
     """
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=options.ca)
     context.load_cert_chain(options.certificate, options.key)
@@ -53,7 +54,7 @@ def tls(options: argparse.Namespace) -> ssl.SSLContext:
 
 
 def open_cluster(journal: Path) -> Cluster:
-    """Bring back the objects of a former life, or begin with the first namespaces."""
+    """Restore the objects from the journal of an earlier process, or create the initial namespaces."""
     cluster = Cluster()
     replay(journal, cluster)
     Journal(journal, cluster.store)
@@ -80,5 +81,5 @@ async def serve(options: argparse.Namespace) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
-    gc.set_threshold(50_000)  # by default, one long list causes dozens of searches for garbage
+    gc.set_threshold(50_000)  # by default, one long list triggers dozens of garbage collections
     asyncio.run(serve(arguments()))

@@ -1,4 +1,4 @@
-"""The audit log: one line of JSON for each request, in the form of audit.k8s.io; a change with what it asked for."""
+"""The audit log: one JSON line per request in the audit.k8s.io format, including the body of a write request."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ READ_ONLY = ("get", "list", "watch")
 
 
 class AuditLog:
-    """Appends to a file, or does nothing when there is none."""
+    """Appends audit events to a file; does nothing if no file is configured."""
 
     def __init__(self, path: Path | None) -> None:
         self._file = None if path is None else path.open("a", buffering=1)

@@ -6,27 +6,27 @@ from datetime import UTC, datetime, timedelta
 
 
 def now() -> datetime:
-    """The time it is."""
+    """Return the current time."""
     return datetime.now(UTC)
 
 
 def timestamp(moment: datetime | None = None, *, later: float = 0) -> str:
-    """Write a time, or the time it will be some seconds later."""
+    """Format a time, optionally some seconds later, as a Kubernetes timestamp."""
     return ((moment or now()) + timedelta(seconds=later)).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def parse(text: str) -> datetime:
-    """Read a time, with or without a fraction."""
+    """Parse a timestamp, with or without fractional seconds."""
     return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
 def seconds_since(text: str) -> float:
-    """Seconds between a written time and now."""
+    """Return the seconds that have passed since a timestamp."""
     return (now() - parse(text)).total_seconds()
 
 
 def age(text: str | None) -> str:
-    """A time as kubectl shows it: 5s, 3m10s, 2h, 4d."""
+    """Format an age as kubectl does: 5s, 3m10s, 2h, 4d."""
     if not text:
         return "<unknown>"
     seconds = int(seconds_since(text))

@@ -1,4 +1,4 @@
-"""Writes as the API server carries them out: identity, generation, conflicts, defaults, rules, then the store.
+"""The API server's write path: identity, generation, conflicts, defaults and validation, and then the store.
 
 The HTTP side and the controllers share this object. It is the only writer of the store besides `deletion`.
 """
@@ -33,7 +33,7 @@ class Cluster:
         self.catalogue = Catalogue()
 
     def resource(self, plural: str, group: str = "") -> Resource:
-        """Look up one of the kinds that always exist."""
+        """Look up a built-in resource."""
         return self.catalogue.by_plural(plural, group)
 
     def get(self, resource: Resource, namespace: str, name: str) -> Json:
@@ -44,7 +44,7 @@ class Cluster:
         return found
 
     def create(self, resource: Resource, namespace: str, body: Json, *, dry_run: bool = False) -> Json:
-        """Store a new object: named, identified, filled in and checked."""
+        """Store a new object, after assigning its name and UID, applying defaults and validating it."""
         obj = copy.deepcopy(body)
         metadata = _metadata(resource, namespace, obj)
         if metadata.get("resourceVersion"):
@@ -79,7 +79,7 @@ class Cluster:
         dry_run: bool = False,
         patched: bool = False,
     ) -> Json:
-        """Replace an object, or its status alone; what is read-only stays, and no change writes nothing."""
+        """Replace an object or only its status. Read-only fields are kept, and an unchanged object is not written."""
         old = self.get(resource, namespace, name)
         obj = copy.deepcopy(body)
         metadata = _metadata(resource, namespace, obj)
@@ -99,22 +99,22 @@ class Cluster:
             return old
         if dry_run:
             return obj
-        if "deletionTimestamp" in obj["metadata"] and self._may_go(resource, obj):
+        if "deletionTimestamp" in obj["metadata"] and self._can_be_removed(resource, obj):
             return self.store.remove(resource, namespace, name)
         return self.store.put(resource, obj)
 
     def change(
         self, resource: Resource, obj: Json, edit: Callable[[Json], None], *, status: bool = False
     ) -> Json:
-        """Change the object as it is now by a function, for controllers; 404 when it is gone."""
+        """Apply a function to the current version of an object, for controllers; 404 if the object does not exist."""
         metadata = obj["metadata"]
         namespace = metadata.get("namespace", "")
         draft = copy.deepcopy(self.get(resource, namespace, metadata["name"]))
         edit(draft)
         return self.update(resource, namespace, metadata["name"], draft, status=status)
 
-    def _may_go(self, resource: Resource, obj: Json) -> bool:
-        """Whether an object that is being deleted has nothing left that holds it."""
+    def _can_be_removed(self, resource: Resource, obj: Json) -> bool:
+        """Whether an object that is marked for deletion can be removed, because nothing blocks its removal any more."""
         metadata = obj["metadata"]
         if resource.qualified == "namespaces" and obj["spec"].get("finalizers"):
             return False
@@ -133,7 +133,7 @@ class Cluster:
 
 
 def check_version(resource: Resource, found: Json, wanted: Json, *, patched: bool) -> None:
-    """Refuse a write that means another version, or another life, of the object."""
+    """Reject a write whose resourceVersion or UID differs from that of the stored object."""
     metadata = found["metadata"]
     uid = wanted.get("uid") or metadata["uid"]
     if uid != metadata["uid"] and patched:
@@ -153,7 +153,7 @@ def random_suffix() -> str:
 
 
 def _metadata(resource: Resource, namespace: str, obj: Json) -> Json:
-    """Check what the body says about itself against the path, and fill it in."""
+    """Check the body's metadata against the request path, and fill in missing fields."""
     for field, expected in (("apiVersion", resource.api_version), ("kind", resource.kind)):
         if obj.setdefault(field, expected) != expected:
             what = "API version" if field == "apiVersion" else "kind"
@@ -191,7 +191,7 @@ def _keep_identity(obj: Json, old: Json) -> None:
 
 
 def _content(obj: Json) -> str:
-    """What generation counts: all but metadata and status."""
+    """Return the fields whose changes increment the generation: all but metadata and status."""
     return json.dumps({key: obj[key] for key in obj if key not in ("metadata", "status")}, sort_keys=True)
 
 

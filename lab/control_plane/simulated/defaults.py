@@ -1,8 +1,7 @@
-"""What the API server fills in, and what it takes out, when an object of each kind is created or changed.
+"""The fields that the API server sets or clears when an object is created or changed.
 
-Only what somebody can notice in this operation: the update strategy that is left out is not the one that is
-written out, a Node starts with a taint, volumes are protected by finalizers, a status is nobody's to set at
-creation.
+Only defaults that can affect a replacement are simulated: an omitted update strategy differs from an explicit one, a
+new Node has a taint, volumes are protected by finalizers, and a client cannot set the status at creation.
 """
 
 from __future__ import annotations
@@ -19,13 +18,13 @@ NOT_READY = "node.kubernetes.io/not-ready"
 
 
 def apply_defaults(resource: Resource, obj: Json) -> None:
-    """Fill in an object of any kind, in place, at creation and at each change."""
+    """Apply the defaults to an object of any kind, in place; called at creation and at each change."""
     if default := DEFAULTS.get(resource.qualified):
         default(obj)
 
 
 def prepare_new(resource: Resource, obj: Json) -> None:
-    """Do to a new object what happens once: its first status, admission, finalizers."""
+    """Apply the changes that happen only at creation: the initial status, admission and finalizers."""
     if resource.status and resource.qualified != "nodes":  # a kubelet registers its node with a status
         obj.pop("status", None)
     if prepare := FIRST.get(resource.qualified):
@@ -134,7 +133,7 @@ def _new_namespace(obj: Json) -> None:
 
 
 def _new_node(obj: Json) -> None:
-    """Taint it until its kubelet says that it is ready (TaintNodesByCondition)."""
+    """Taint a new node until its kubelet reports that it is ready (TaintNodesByCondition)."""
     taints = obj.setdefault("spec", {}).setdefault("taints", [])
     if not any(taint["key"] == NOT_READY and taint["effect"] == "NoSchedule" for taint in taints):
         taints.append({"key": NOT_READY, "effect": "NoSchedule"})

@@ -1,7 +1,7 @@
-"""Deletion: preconditions, grace for pods, finalizers, and what becomes of the dependents.
+"""Deletion: preconditions, the grace period of pods, finalizers, and propagation to dependents.
 
-A pod on a node is only marked; its kubelet ends the processes and then deletes it with grace 0. A pod that no
-node has, or that has ended, goes at once. A later deletion can shorten the grace and never lengthen it.
+A pod on a node is only marked for deletion; its kubelet stops the processes and then deletes it with grace period 0. An
+unscheduled or terminated pod is removed at once. A later deletion can shorten the grace period but not extend it.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def delete(
 
 
 def check_preconditions(resource: Resource, found: Json, options: Json) -> None:
-    """Refuse when the uid or the resourceVersion that the caller means is another: 409."""
+    """Reject the request with 409 if the UID or resourceVersion in its preconditions differs from the object's."""
     wanted = options.get("preconditions") or {}
     metadata = found["metadata"]
     for field, label, why in PRECONDITIONS:

@@ -1,4 +1,4 @@
-"""What kubectl and clients ask before they ask for objects: groups, kinds, versions, and a stub of the schema.
+"""API discovery for kubectl and other clients: groups, kinds, versions, and a stub of the OpenAPI schema.
 
 The schema says one thing: that PATCH takes `fieldValidation` and `dryRun`, which kubectl looks up before it
 applies.
@@ -31,7 +31,7 @@ PATCH_PARAMETERS = [
 
 
 def answer(catalogue: Catalogue, path: str) -> Json | None:
-    """Answer a discovery path; None if it is none."""
+    """Return the response for a discovery path; None for any other path."""
     parts = [part for part in path.split("/") if part]
     result: Json | None = None
     match parts:

@@ -15,7 +15,7 @@ MODIFIED = "the object has been modified; please apply your changes to the lates
 
 
 class StatusError(Exception):
-    """An answer that is not a success."""
+    """An error response of the API server."""
 
     def __init__(self, code: int, reason: str, message: str, details: Json | None = None) -> None:
         super().__init__(message)
@@ -54,18 +54,18 @@ def not_found(resource: Resource, name: str) -> StatusError:
 
 
 def no_such_path() -> StatusError:
-    """No such resource or path; the real server says this much and no more."""
+    """404 for an unknown resource or path, with the real API server's unspecific message."""
     return StatusError(404, "NotFound", "the server could not find the requested resource", {})
 
 
 def already_exists(resource: Resource, name: str) -> StatusError:
-    """The name is taken."""
+    """409: an object with this name already exists."""
     message = f'{resource.qualified} "{name}" already exists'
     return StatusError(409, "AlreadyExists", message, _about(resource, name))
 
 
 def conflict(resource: Resource, name: str, why: str = MODIFIED) -> StatusError:
-    """The object is not, or no longer, the one that the caller means."""
+    """409: the stored object is not the version that the request refers to."""
     message = f'Operation cannot be fulfilled on {resource.qualified} "{name}": {why}'
     return StatusError(409, "Conflict", message, _about(resource, name))
 
@@ -78,12 +78,12 @@ def precondition_failed(resource: Resource, name: str, why: str) -> StatusError:
 
 
 def bad_request(message: str) -> StatusError:
-    """The request makes no sense."""
+    """400: the request is malformed."""
     return StatusError(400, "BadRequest", message)
 
 
 def invalid(resource: Resource, name: str, problems: Sequence[tuple[str, str, str]]) -> StatusError:
-    """The object breaks a rule; each problem is (field, reason, message)."""
+    """422: the object fails validation; each problem is (field, reason, message)."""
     causes = [{"reason": reason, "message": text, "field": path} for path, reason, text in problems]
     texts = [f"{path}: {text}" if path else text for path, _, text in problems]
     text = texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
@@ -105,10 +105,10 @@ def forbidden(resource: Resource, name: str, why: str, causes: Sequence[Json] = 
 
 
 def internal(message: str) -> StatusError:
-    """The server's own failure; a plain error, without a reason, as some of the real ones are."""
+    """500: an internal error without a reason, like some errors of the real API server."""
     return StatusError(500, "", message)
 
 
 def gone(message: str) -> StatusError:
-    """A resourceVersion that history does not reach back to."""
+    """410: the requested resourceVersion is older than the stored history."""
     return StatusError(410, "Expired", message)

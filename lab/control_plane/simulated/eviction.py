@@ -1,8 +1,8 @@
 """Eviction: a deletion that a PodDisruptionBudget may refuse.
 
-The arithmetic is the real one's, bug for bug: a pod that is not Ready may go while the budget is healthy,
-although no disruption is allowed; two budgets over one pod make every eviction fail; a pending or ended pod
-is not guarded.
+The rules are the real API server's, including its quirks: a pod that is not Ready can be evicted while the PDB has
+enough healthy pods, even if no disruption is allowed; a pod that matches two PDBs can never be evicted; a pending or
+terminated pod is not protected.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ TWO_BUDGETS = (
 
 
 def evict(cluster: Cluster, namespace: str, name: str, eviction: Json, *, dry_run: bool = False) -> Json:
-    """Evict a pod if its budget allows; raise what the API server answers if not."""
+    """Evict a pod if its PodDisruptionBudget allows it; otherwise raise the API server's error."""
     said = (eviction.get("metadata") or {}).get("name")
     if said != name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
@@ -95,7 +95,7 @@ def _too_many(cause: str, retry: int = 0) -> errors.StatusError:
 
 
 def _mark_disrupted(cluster: Cluster, pod: Json, options: Json) -> None:
-    """Write the condition that says who took the pod away; the preconditions are checked here first."""
+    """Check the preconditions, then set the pod's DisruptionTarget condition, which records the eviction."""
     pods = cluster.resource("pods")
     check_preconditions(pods, pod, options)
     condition = {"reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"}

@@ -1,4 +1,4 @@
-"""Which fields each kind has, and of which type: what nobody knows is dropped with a warning, or refused if asked.
+"""Checks field names and types. An unknown field is dropped with a warning, or rejected under strict validation.
 
 The schema is read from the models of the official client, which are generated from the API's own. Without this a
 misspelt field would be stored here and vanish on a real API server.
@@ -30,12 +30,12 @@ class TypeMismatchError(Exception):
 
 
 def load() -> None:
-    """Import the models: it takes half a second, so that it is done beside the start."""
+    """Import the official client's models; this takes half a second, so it runs in parallel with the start-up."""
     importlib.import_module(MODELS)
 
 
 def prune(resource: Resource, obj: Json) -> list[str]:
-    """Take out what the kind does not have, in place, and return the paths; raise on a value of a wrong type."""
+    """Remove unknown fields in place and return their paths; raise an error for a value of the wrong type."""
     schema = _fields_of(NAMES.get(resource.kind, f"V1{resource.kind}"))
     if resource.custom or schema is None:
         return []
@@ -43,7 +43,7 @@ def prune(resource: Resource, obj: Json) -> list[str]:
 
 
 def check_body(resource: Resource, obj: Json, *, strict: bool) -> list[str]:
-    """Prune a body that was sent whole; refuse with 400 what strict validation does not allow."""
+    """Remove unknown fields from a complete object; under strict validation, reject them with 400."""
     what = f'{resource.kind} in version "{resource.version}" cannot be handled as a {resource.kind}: '
     try:
         unknown = prune(resource, obj)
@@ -55,7 +55,7 @@ def check_body(resource: Resource, obj: Json, *, strict: bool) -> list[str]:
 
 
 def check_patched(resource: Resource, obj: Json, *, strict: bool) -> list[str]:
-    """Prune what a patch makes of an object; refuse with 422 what strict validation does not allow."""
+    """Remove unknown fields from a patched object; under strict validation, reject them with 422."""
     try:
         unknown = prune(resource, obj)
     except TypeMismatchError as error:
@@ -70,14 +70,14 @@ def _strict_error(paths: list[str]) -> str:
 
 
 def _invalid_patch(text: str) -> StatusError:
-    """Answer as the real server does, less the whole object that it puts into the message."""
+    """Build the real API server's error for an invalid patch, but without the whole object in the message."""
     cause = {"reason": "FieldValueInvalid", "message": f"Invalid value: {text}", "field": "patch"}
     return StatusError(422, "Invalid", f' "" is invalid: patch: Invalid value: {text}', {"causes": [cause]})
 
 
 @cache
 def _fields_of(model: str) -> dict[str, str] | None:
-    """Return the fields of a model with their types; None for what is no model."""
+    """Return the fields of a model with their types; None if the type is not a model."""
     found = getattr(importlib.import_module(MODELS), model, None)
     types: dict[str, str] | None = getattr(found, "openapi_types", None)
     if found is None or types is None:

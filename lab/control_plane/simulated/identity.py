@@ -1,9 +1,8 @@
-"""Who calls, by client certificate, and what they may do, by RBAC.
+"""Authentication by client certificate, and authorization by RBAC.
 
-The common name is the user and each organization a group; there are no tokens, so that a service account is a
-certificate with its full name. Nobody is anonymous. `system:masters` may do
-everything; others what the Roles, ClusterRoles and bindings in the store say, plus what every cluster gives
-to everybody.
+The common name is the user, and each organization is a group. There are no tokens, so a service account is a
+certificate with the account's full name. Anonymous requests are rejected. `system:masters` may do everything; other
+callers have the permissions of the stored Roles, ClusterRoles and bindings, plus the default permissions of all users.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ class Caller:
 
 @dataclass(frozen=True)
 class Action:
-    """What RBAC judges: a verb on a resource, in a namespace or in none."""
+    """The subject of an RBAC decision: a verb on a resource, in a namespace or cluster-wide."""
 
     verb: str
     group: str
@@ -49,7 +48,7 @@ class Action:
 
 
 def authenticate(request: web.Request) -> Caller:
-    """Read the client certificate, which TLS has verified but for its time; 401 without one that is valid."""
+    """Identify the caller by the client certificate and check its validity period, which TLS skipped; else 401."""
     certificate = request.get_extra_info("peercert")
     if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) < time.time():
         raise StatusError(401, "Unauthorized", "Unauthorized")
@@ -60,7 +59,7 @@ def authenticate(request: web.Request) -> Caller:
 
 
 def impersonated(cluster: Cluster, request: web.Request, caller: Caller) -> Caller:
-    """Take on the user and groups that `--as` asks for, if the caller may."""
+    """Return the user and groups that `--as` requests, if the caller may impersonate them."""
     user = request.headers.get("Impersonate-User")
     if not user:
         return caller
@@ -72,7 +71,7 @@ def impersonated(cluster: Cluster, request: web.Request, caller: Caller) -> Call
 
 
 def authorize(cluster: Cluster, caller: Caller, target: Target) -> None:
-    """Refuse with 403 what no rule allows."""
+    """Reject an action with 403 unless an RBAC rule allows it."""
     resource = target.resource
     action = Action(
         target.verb, resource.group, target.authorized_as, target.namespace, target.name or target.selected
@@ -93,14 +92,14 @@ def may(cluster: Cluster, caller: Caller, action: Action) -> bool:
 
 
 def rules_of(cluster: Cluster, caller: Caller, namespace: str) -> list[Json]:
-    """What the caller may do with resources in a namespace, as a SelfSubjectRulesReview tells it."""
+    """Return the caller's permissions in a namespace, as a SelfSubjectRulesReview reports them."""
     if MASTERS in caller.groups:
         return [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]
     return [rule for rule in _rules(cluster, caller, namespace) if rule.get("resources")]
 
 
 def may_read_path(cluster: Cluster, caller: Caller, path: str) -> bool:
-    """Whether a path that is no resource may be read."""
+    """Whether the caller may read a non-resource path."""
     if MASTERS in caller.groups or path.startswith(FOR_EVERYBODY):
         return True
     rules = _rules(cluster, caller, "")

@@ -1,6 +1,6 @@
 """A file with every write, so that the objects outlive the process: it can be killed and started again.
 
-It plays etcd's write-ahead log. Nothing is synced to disk: the machine is not expected to fail, only the process.
+It simulates etcd's write-ahead log. Nothing is synced to disk: the machine is not expected to fail, only the process.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Journal:
 
 
 def replay(path: Path, cluster: Cluster) -> None:
-    """Bring the objects back, and begin their history anew: watches from before must list again."""
+    """Restore the objects without their history, so that earlier watchers must list again."""
     if not path.exists():
         return
     for line in path.read_text().splitlines():

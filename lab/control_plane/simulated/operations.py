@@ -32,7 +32,7 @@ def matcher(request: web.Request, name: str = "") -> Matcher:
 
 
 def watch_options(request: web.Request, target: Target) -> WatchOptions:
-    """Read what a watch asks for."""
+    """Parse the options of a watch request."""
     query = request.query
     return WatchOptions(
         namespace=target.namespace,
@@ -67,7 +67,7 @@ def as_list(cluster: Cluster, target: Target, objects: list[Json]) -> Json:
 
 
 def create(cluster: Cluster, caller: Caller, request: web.Request, target: Target, body: bytes) -> Json:
-    """Create an object, or carry out what is posted to a subresource."""
+    """Create an object, or handle a POST to a subresource."""
     obj = decode(request.content_type, body)
     dry_run = is_dry_run(request)
     if target.resource.plural == "selfsubjectaccessreviews":

@@ -26,7 +26,7 @@ REJECTED = "the server rejected our request due to an error in our request"
 
 
 def apply_patch(resource: Resource, current: Json, content_type: str, body: bytes) -> Json:
-    """Return the object as the patch makes it."""
+    """Return the object with the patch applied."""
     kind = content_type.partition(";")[0].strip()
     if kind == JSON_PATCH:
         return _json_patch(current, body)
@@ -58,7 +58,7 @@ def merge_patch(target: Any, patch: Any) -> Any:
 
 
 def parse_apply(body: bytes) -> Json:
-    """Read the object that somebody applies: YAML, and JSON with it."""
+    """Parse the body of a server-side apply, which is YAML or JSON."""
     try:
         applied = yaml.safe_load(body)
     except yaml.YAMLError as error:
@@ -69,14 +69,14 @@ def parse_apply(body: bytes) -> Json:
 
 
 def server_side_apply(resource: Resource, current: Json, applied: Json) -> Json:
-    """Merge the applied fields; whose they were is not tracked, so nothing is taken away and nothing conflicts."""
+    """Merge the applied fields. Field ownership is not tracked, so no field is removed and no conflict occurs."""
     merge = merge_patch if resource.custom else strategic_merge
     merged: Json = merge(current, {key: value for key, value in applied.items() if key != "status"})
     return merged
 
 
 def refuse_former_life(resource: Resource, applied: Json) -> None:
-    """Refuse to create by an apply what names the uid of an object that is gone."""
+    """Reject an apply that would create an object but specifies the UID of a deleted object."""
     metadata = applied.get("metadata") or {}
     if uid := metadata.get("uid"):
         text = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"

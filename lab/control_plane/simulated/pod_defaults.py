@@ -1,6 +1,6 @@
-"""What the API server fills in where a pod or a pod template says nothing.
+"""The defaults that the API server applies to a pod or a pod template.
 
-It matters because a StatefulSet's revisions are told apart by the content of the template *with* its
+It matters because a StatefulSet's revisions are distinguished by the content of the template *with* its
 defaults, and because a person who reads an object sees these fields.
 """
 
@@ -31,7 +31,7 @@ def default_pod_spec(spec: Json) -> None:
 
 
 def admit_pod(pod: Json) -> None:
-    """Do what admission does to a new pod: priority, and a limited patience with an unreachable node."""
+    """Apply admission to a new pod: its priority, and the default time-limited tolerations for an unreachable node."""
     spec = pod["spec"]
     spec.setdefault("enableServiceLinks", True)
     spec.setdefault("priority", 0)
@@ -44,7 +44,7 @@ def admit_pod(pod: Json) -> None:
 
 
 def quality_of_service(spec: Json) -> str:
-    """Return BestEffort or Burstable; the lab promises nobody resources, so that nothing is Guaranteed."""
+    """Return BestEffort or Burstable; the lab reserves no resources, so no pod is Guaranteed."""
     wanted = any(container.get("resources", {}) for container in spec.get("containers", ()))
     return "Burstable" if wanted else "BestEffort"
 

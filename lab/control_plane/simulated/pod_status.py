@@ -19,7 +19,7 @@ def condition(obj: Json, kind: str) -> Json | None:
 
 
 def phase(pod: Json) -> str:
-    """The pod's phase; empty for one that was not created yet."""
+    """The pod's phase; empty for a pod that has not been created yet."""
     text: str = (pod.get("status") or {}).get("phase", "")
     return text
 
@@ -31,7 +31,7 @@ def is_ready(pod: Json) -> bool:
 
 
 def is_available(pod: Json, seconds: int) -> bool:
-    """Whether it has been ready for this long."""
+    """Whether the pod has been Ready for at least this long."""
     found = condition(pod, "Ready")
     if found is None or found["status"] != "True":
         return False
@@ -40,7 +40,7 @@ def is_available(pod: Json, seconds: int) -> bool:
 
 
 def is_terminating(obj: Json) -> bool:
-    """Whether it is marked for deletion."""
+    """Whether the pod is marked for deletion."""
     return "deletionTimestamp" in obj["metadata"]
 
 

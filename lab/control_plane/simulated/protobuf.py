@@ -22,7 +22,7 @@ VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 
 @dataclass(frozen=True)
 class Message:
-    """Which field of a message has which number; `maps` are of text to text, `binary` ones of text to bytes."""
+    """The field numbers of a protobuf message; `maps` map strings to strings, and `binary` maps strings to bytes."""
 
     texts: dict[int, str] = field(default_factory=dict)
     messages: dict[int, tuple[str, Message]] = field(default_factory=dict)
@@ -52,7 +52,7 @@ KINDS = {
 
 
 def decode_object(body: bytes) -> Json:
-    """Read an object in the API's envelope."""
+    """Decode an object from the Kubernetes protobuf envelope."""
     if not body.startswith(MAGIC):
         raise bad_request("the request body is not a protobuf object")
     envelope = dict(_fields(body[len(MAGIC) :]))
@@ -92,7 +92,7 @@ def _text(value: bytes) -> str:
 
 
 def _fields(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield (number, bytes) of the length-delimited fields; numbers are skipped, nothing here needs one."""
+    """Yield (field number, bytes) for each length-delimited field; numeric fields are not needed and are skipped."""
     position = 0
     while position < len(data):
         tag, position = _varint(data, position)

@@ -116,7 +116,7 @@ class KubeletProxy:
 
 
 def _container(pod: Json, wanted: str) -> str:
-    """Name the container that is meant; 400 when it is none of the pod's, or when there are several."""
+    """Return the requested container's name; 400 if the pod has no such container, or the choice is ambiguous."""
     name = pod["metadata"]["name"]
     names = [container["name"] for container in pod["spec"]["containers"]]
     if not wanted and len(names) > 1:

@@ -1,4 +1,4 @@
-"""What a request asks for, read from its method, path and query, as the API server reads it."""
+"""Parses a request's method, path, query and body as the API server does."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Target:
     name: str = ""
     subresource: str = ""
     selected: str = ""
-    """The one object that a list or watch asks for by its name, which a rule may name, too."""
+    """The object name that a list or watch selects, which an RBAC rule's resourceNames can match."""
 
     @property
     def authorized_as(self) -> str:
@@ -105,5 +105,5 @@ def delete_options(request: web.Request, body: bytes) -> Json:
 
 
 def is_dry_run(request: web.Request, options: Json | None = None) -> bool:
-    """Whether nothing is to be stored."""
+    """Whether the request is a dry run, which stores nothing."""
     return "dryRun" in request.query or bool((options or {}).get("dryRun"))

@@ -52,7 +52,7 @@ class Resource:
 
     @property
     def key(self) -> tuple[str, str]:
-        """What identifies it in the store: one version of a kind is served."""
+        """The resource's key in the store; it has no version, since only one version of a kind is served."""
         return self.group, self.plural
 
 
@@ -147,12 +147,12 @@ class Catalogue:
         return iter(tuple(self._resources.values()))
 
     def add(self, resource: Resource) -> None:
-        """Serve a kind from now on."""
+        """Start serving a kind."""
         self._resources[resource.group, resource.version, resource.plural] = resource
         self._of_any_version.setdefault((resource.group, resource.plural), resource)
 
     def remove(self, resource: Resource) -> None:
-        """Serve a kind no more."""
+        """Stop serving a kind."""
         self._resources.pop((resource.group, resource.version, resource.plural), None)
         self._of_any_version = {(found.group, found.plural): found for found in reversed(tuple(self))}
 

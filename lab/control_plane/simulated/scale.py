@@ -35,7 +35,7 @@ def read_scale(cluster: Cluster, target: Target) -> Json:
 
 
 def write_scale(cluster: Cluster, target: Target, scale: Json, *, dry_run: bool) -> Json:
-    """Take over the number of replicas from a Scale; its resourceVersion is a condition."""
+    """Set the number of replicas from a Scale; the Scale's resourceVersion acts as a precondition."""
     obj = cluster.get(target.resource, target.namespace, target.name)
     metadata = {**obj["metadata"], "resourceVersion": scale["metadata"].get("resourceVersion", "")}
     spec = {**obj["spec"], "replicas": int(scale["spec"].get("replicas", 0))}

@@ -20,7 +20,7 @@ def labels_of(obj: Json) -> dict[str, str]:
 
 
 def matches_selector(selector: Json | None, labels: Mapping[str, str]) -> bool:
-    """Judge labels by a selector object: none matches nothing, an empty one everything."""
+    """Whether labels match a LabelSelector; a missing selector matches nothing, and an empty selector everything."""
     if selector is None:
         return False
     exact = all(labels.get(key) == value for key, value in (selector.get("matchLabels") or {}).items())

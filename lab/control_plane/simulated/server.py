@@ -1,4 +1,4 @@
-"""The HTTP side of the API server: who calls, what is asked, whether it is allowed, and the answer."""
+"""The HTTP layer of the API server: it authenticates, parses, authorizes and answers each request."""
 
 from __future__ import annotations
 

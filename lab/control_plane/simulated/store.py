@@ -1,6 +1,6 @@
 """The objects, one counter of revisions, and the recent history that watches are served from.
 
-It plays etcd and the API server's watch cache. Objects are never changed in place: a writer stores a new one,
+It simulates etcd and the API server's watch cache. Objects are never changed in place: a writer stores a new one,
 so that readers, watchers and the history can share references. Everything happens on one event loop, so that
 a read and the write that follows it without an await are one transaction.
 """
@@ -21,7 +21,7 @@ HISTORY = 10_000
 
 @dataclass(frozen=True)
 class Change:
-    """One write: the object after it (before it, for a deletion) and before it."""
+    """One write, with the new and the previous object; for a deletion the new object is the last state."""
 
     revision: int
     type: str
@@ -68,9 +68,9 @@ class Store:
         return itertools.chain.from_iterable(map(dict.values, namespaces))
 
     def put(self, resource: Resource, obj: Json) -> Json:
-        """Store an object under a new revision and tell everybody."""
+        """Store an object under a new revision and notify the subscribers."""
         metadata = obj["metadata"]
-        objects = self._beside(resource, metadata)
+        objects = self._in_namespace(resource, metadata)
         previous = objects.get(metadata["name"])
         self.revision += 1
         stored: Json = {**obj, "metadata": {**metadata, "resourceVersion": str(self.revision)}}
@@ -87,9 +87,9 @@ class Store:
         return last
 
     def restore(self, resource: Resource, obj: Json, revision: int, *, gone: bool) -> None:
-        """Put an object back as it was at a revision, before anybody subscribes; or leave it out."""
+        """Restore an object, or its deletion, at a given revision; call this before there are subscribers."""
         metadata = obj["metadata"]
-        objects = self._beside(resource, metadata)
+        objects = self._in_namespace(resource, metadata)
         self.revision = revision
         if gone:
             objects.pop(metadata["name"], None)
@@ -110,7 +110,7 @@ class Store:
         return revision >= max(oldest, self._beginnings.get(resource.key, 0))
 
     def begin_history(self, resource: Resource) -> None:
-        """Begin the history of a kind here, as it is with one that is served from now on."""
+        """Start the history of a newly served kind at the current revision."""
         self._beginnings.setdefault(resource.key, self.revision)
 
     def since(self, revision: int, resource: Resource) -> Iterator[Change]:
@@ -118,8 +118,8 @@ class Store:
         newer = itertools.takewhile(lambda change: change.revision > revision, reversed(self._history))
         return reversed([change for change in newer if change.resource.key == resource.key])
 
-    def _beside(self, resource: Resource, metadata: Json) -> dict[str, Json]:
-        """The objects of the same kind and namespace, by name."""
+    def _in_namespace(self, resource: Resource, metadata: Json) -> dict[str, Json]:
+        """Return the objects of one kind in one namespace, by name."""
         return self._objects.setdefault(resource.key, {}).setdefault(metadata.get("namespace", ""), {})
 
     def _record(self, kind: str, resource: Resource, obj: Json, previous: Json | None) -> None:

@@ -1,4 +1,4 @@
-"""Strategic merge patch: a merge patch that knows which lists are maps in disguise.
+"""Strategic merge patch: a merge patch that merges certain lists by a key instead of replacing them.
 
 kubectl edit, apply and cordon send it, and so does the official client for a dict. Lists merge by a key
 (containers by name); all others, such as args, are replaced whole.
@@ -105,7 +105,7 @@ def _remove_values(result: Json, field: str, values: list[Any]) -> None:
 
 
 def _order(result: Json, field: str, order: list[Any]) -> None:
-    """Put the elements that the patch names into its order; those it does not name stay behind them."""
+    """Sort the list elements that the patch names into the patch's order, followed by all other elements."""
     items = result.get(field)
     if not items:
         return

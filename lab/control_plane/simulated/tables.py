@@ -1,4 +1,4 @@
-"""Tables: what kubectl asks for to print columns. Each kind's columns are one function of the object."""
+"""The Table responses from which kubectl prints columns. One function per kind computes the columns."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def wants_table(accept: str) -> bool:
 
 
 def table(resource: Resource, objects: Sequence[Json], revision: str, include: str = "Metadata") -> Json:
-    """Make a table of objects; `include` says how much of each object travels with its row."""
+    """Build a Table of objects; `include` selects how much of each object is embedded in its row."""
     columns, cells = COLUMNS.get(resource.qualified, (("Name", "Age"), _plain))
     definitions = [_definition(name) for name in columns]
     rows = [{"cells": cells(obj), "object": _included(obj, include)} for obj in objects]
@@ -69,7 +69,7 @@ def _pod(pod: Json) -> Cells:
 
 
 def _pod_reason(pod: Json, containers: Sequence[Json]) -> str:
-    """The one word that kubectl shows: what keeps a container down, else the phase."""
+    """Return kubectl's STATUS column for a pod: the reason why a container is not running, or else the phase."""
     if "deletionTimestamp" in pod["metadata"]:
         return "Terminating"
     for container in containers:

@@ -1,4 +1,4 @@
-"""The rules that an object must keep, as far as this operation can break one of them."""
+"""Validation of objects, limited to the rules that a replacement could violate."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def validate_new(resource: Resource, obj: Json) -> None:
 
 
 def validate_change(resource: Resource, obj: Json, old: Json) -> None:
-    """Refuse a change that breaks a rule, or that touches what cannot change."""
+    """Reject an update that violates a rule or changes an immutable field."""
     problems = [*_rules(resource, obj), *_frozen(resource, obj, old)]
     if problems:
         raise invalid(resource, obj["metadata"]["name"], problems)
@@ -126,7 +126,7 @@ def _frozen(resource: Resource, obj: Json, old: Json) -> Iterator[Problem]:
 
 
 def spec_without(spec: Json, *fields: str) -> Json:
-    """Return a spec less some of its fields."""
+    """Return a spec without the given fields."""
     return {key: value for key, value in spec.items() if key not in fields}
 
 

@@ -25,7 +25,7 @@ INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 @dataclass(frozen=True)
 class WatchOptions:
-    """What a watch was asked for."""
+    """The options of a watch request."""
 
     namespace: str
     matches: Callable[[Json], bool]
@@ -43,7 +43,7 @@ async def watch(store: Store, resource: Resource, options: WatchOptions) -> Asyn
     deadline = loop.time() + options.seconds
 
     def notice(change: Change) -> None:
-        """Wake the watcher for what it sees only: there may be a thousand of them."""
+        """Wake the watcher only for a change that it selects, since there may be a thousand watchers."""
         if event := _seen(change, options):
             queue.put_nowait(event)
 
@@ -71,7 +71,7 @@ def _start(version: str) -> int:
 
 
 def _first(store: Store, resource: Resource, options: WatchOptions, start: int) -> list[tuple[str, Json]]:
-    """What a watch begins with: the objects that are there, or the changes since its version."""
+    """Return a watch's initial events: the existing objects, or the changes since the requested resourceVersion."""
     if start == 0 or options.initial_events:
         found = [obj for obj in store.list(resource, options.namespace) if options.matches(obj)]
         first = [("ADDED", obj) for obj in found]

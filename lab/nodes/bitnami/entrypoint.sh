@@ -1,10 +1,10 @@
 #!/bin/bash
-# Stands for the entrypoint of the image bitnami/etcd 3.6 where it decides about the membership, which is no work of the
-# chart's: nothing in the StatefulSet says `new` or `existing`.
+# Simulates how the entrypoint of the image bitnami/etcd 3.6 manages the membership. The Helm chart has no part in
+# that: nothing in the StatefulSet says `new` or `existing`.
 #
-# Without data it takes the cluster for new as long as a listed member does not answer; else it removes its own old
-# member and adds itself as a voter. With data it adds itself again if etcd cannot start with them, or was told that it
-# is no member any more. It does not stand for snapshots, configuration files, and turning on the authentication.
+# Without data it assumes a new cluster while any listed member does not answer; otherwise it removes its own old
+# member and adds itself as a voter. With data it adds itself again if etcd cannot start from that data, or reports that
+# the member was removed. Snapshots, configuration files and enabling authentication are not simulated.
 set -uo pipefail
 trap 'exit 143' TERM
 
@@ -40,7 +40,7 @@ join() {
     grep ^ETCD_ >"$joined"
 }
 
-still_a_member() { # by what etcd says when it starts
+still_a_member() { # judged by etcd's output at start-up
   local line log process said=1
   log=$(mktemp)
   etcd &>"$log" &

@@ -1,11 +1,11 @@
-"""The controllers: each turns one kind of wish into what the real controller makes of it, one module each.
+"""The simulated controllers, one module each, which imitate the corresponding Kubernetes controllers.
 
-They run in the API server's process and see every change at once, so that an effect follows its cause within
-milliseconds. The real ones need a little longer, and otherwise do the same; tests/lab holds both to it.
+They run in the API server's process and see every change at once, so an effect follows its cause within milliseconds.
+The real controllers are a little slower but otherwise behave the same, which tests/lab verifies.
 
-Less known of the real ones: a PodDisruptionBudget does not notice a new scale until one of its pods changes; a node
-without any condition loses its first taint, and is schedulable until it reports that it is not ready; if no node is
-ready, no pod is evicted.
+Little-known behaviour of the real controllers: a PodDisruptionBudget does not notice a new scale until one of its pods
+changes; a node without any condition loses its initial taint, and is schedulable until it reports that it is not ready;
+if no node is ready, no pod is evicted.
 """
 
 from __future__ import annotations

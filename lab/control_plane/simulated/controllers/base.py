@@ -1,7 +1,6 @@
-"""What controllers have in common: a queue of keys without duplicates, worked off one at a time.
+"""The base of all controllers: a work queue of keys without duplicates, processed one at a time.
 
-A failure is retried. A key is looked at again after the seconds that its last look returned, for what time
-alone brings about.
+A failed sync is retried. A sync can return a delay after which its key is queued again, to handle timeouts.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ RETRY_AFTER = 0.2
 
 
 class Controller(ABC):
-    """One control loop; subclasses say which changes concern which keys, and what to do about a key."""
+    """One control loop; a subclass maps changes to keys, and reconciles each key."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -34,19 +33,19 @@ class Controller(ABC):
 
     @abstractmethod
     def keys(self, change: Change) -> Iterable[Hashable]:
-        """Return the keys to look at because of a change."""
+        """Return the keys to reconcile after a change."""
 
     @abstractmethod
     def sync(self, key: Any) -> float | None:
-        """Look at a key and do what is needed; return after how many seconds to look again, if at all."""
+        """Reconcile one key; return the seconds after which to reconcile it again, or None."""
 
     def enqueue(self, key: Hashable) -> None:
-        """Look at a key soon."""
+        """Queue a key for reconciliation."""
         self._pending[key] = None
         self._wake.set()
 
     def enqueue_after(self, key: Hashable, seconds: float) -> None:
-        """Look at a key later; an earlier appointment is kept in place of a later one."""
+        """Queue a key after a delay; if the key is already scheduled, the earlier time applies."""
         loop = asyncio.get_running_loop()
         timer = self._timers.get(key)
         if timer is not None and timer.when() <= loop.time() + seconds:
@@ -64,7 +63,7 @@ class Controller(ABC):
             self.enqueue(key)
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Process the queue until cancelled."""
         unsubscribe = self.store.subscribe(self._notice)
         for resource in self.cluster.catalogue:
             for obj in self.store.list(resource):

@@ -14,10 +14,10 @@ Json = dict[str, Any]
 
 
 class CustomResourceController(Controller):
-    """Keys are names of definitions."""
+    """Serves custom resources. Keys are the names of CustomResourceDefinitions."""
 
     def keys(self, change: Change) -> Iterable[str]:
-        """Serve or withdraw the kind with the write itself; the definition's status follows."""
+        """Start or stop serving the kind during the write itself, and queue the update of the definition's status."""
         if change.resource.plural != "customresourcedefinitions":
             return
         resource = custom_resource(change.object)
@@ -31,7 +31,7 @@ class CustomResourceController(Controller):
         yield change.name
 
     def sync(self, name: str) -> None:
-        """Say that the kind is served."""
+        """Report in the definition's status that the kind is served."""
         definitions = self.cluster.resource("customresourcedefinitions", "apiextensions.k8s.io")
         definition = self.store.get(definitions, "", name)
         if definition is None or condition(definition, "Established"):

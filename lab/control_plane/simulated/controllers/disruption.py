@@ -1,6 +1,6 @@
-"""The disruption controller: how many pods of a PodDisruptionBudget are healthy, and how many may go.
+"""The disruption controller, which counts a PodDisruptionBudget's healthy pods and its allowed disruptions.
 
-Healthy means Ready, whatever the application thinks. `maxUnavailable` and percentages are counted against the
+Healthy means Ready, whatever the application's state. `maxUnavailable` and percentages are counted against the
 scale of the pods' controllers, a whole number of `minAvailable` against the pods that are there.
 """
 
@@ -18,7 +18,7 @@ from lab.control_plane.simulated.store import Change
 
 Json = dict[str, Any]
 
-BELIEVED_GONE = 120.0  # an evicted pod counts as disrupted for this long, until it is seen to go
+BELIEVED_GONE = 120.0  # an evicted pod counts as disrupted for this long, or until its deletion is seen
 SCALED = {"StatefulSet": "statefulsets", "ReplicaSet": "replicasets", "Deployment": "deployments"}
 
 
@@ -27,10 +27,10 @@ class UnknownControllerError(Exception):
 
 
 class DisruptionController(Controller):
-    """Keys are (namespace, name) of budgets."""
+    """Maintains the status of PodDisruptionBudgets. Keys are their (namespace, name)."""
 
     def keys(self, change: Change) -> Iterable[tuple[str, str]]:
-        """Look at a budget when it changes, and at all of a namespace when its pods do; a new scale waits."""
+        """Queue a changed PDB, or all PDBs in the namespace of a changed pod; a change of scale queues nothing."""
         if change.resource.qualified == "poddisruptionbudgets.policy" and change.type != "DELETED":
             yield change.namespace, change.name
         if change.resource.qualified == "pods":
@@ -39,7 +39,7 @@ class DisruptionController(Controller):
                 yield change.namespace, budget["metadata"]["name"]
 
     def sync(self, key: tuple[str, str]) -> float | None:
-        """Count, and write the budget's status."""
+        """Count the PDB's pods and write its status."""
         budgets = self.cluster.resource("poddisruptionbudgets", "policy")
         budget = self.store.get(budgets, *key)
         if budget is None:
@@ -90,7 +90,7 @@ class DisruptionController(Controller):
         return sum(scales.values())
 
     def _still_disrupted(self, budget: Json, pods: list[Json]) -> dict[str, str]:
-        """Keep those evicted pods in mind that are neither seen to go nor overdue."""
+        """Return the evicted pods whose deletion has not been seen yet and whose entry has not expired."""
         noted = budget.get("status", {}).get("disruptedPods") or {}
         there = {pod["metadata"]["name"] for pod in pods if not is_terminating(pod)}
         return {
@@ -113,7 +113,7 @@ class DisruptionController(Controller):
         self.cluster.change(resource, budget, edit, status=True)
 
     def _fail_safe(self, budget: Json, message: str) -> None:
-        """Allow nothing when the count cannot be made."""
+        """Allow no disruptions when the expected number of pods cannot be computed."""
 
         def edit(draft: Json) -> None:
             draft["status"]["disruptionsAllowed"] = 0

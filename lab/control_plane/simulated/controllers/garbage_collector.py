@@ -1,4 +1,4 @@
-"""The garbage collector: objects whose owners are gone go too, at once or before or without their owner.
+"""The garbage collector, which deletes or orphans the dependents of a deleted owner.
 
 Background is the default; Foreground keeps the owner until its dependents that block it are gone; Orphan
 takes the reference away from the dependents instead.
@@ -25,17 +25,17 @@ FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 
 
 class GarbageCollector(Controller):
-    """Keys are ("owner", uid) of what was removed, and (group, plural, namespace, name) of objects to look at."""
+    """Keys are ("owner", uid) for a removed object, and (group, plural, namespace, name) for an object to check."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._owned: dict[str, dict[Place, None]] = defaultdict(dict)
-        """What has ever named an owner, by the owner's uid, in the order in which it did."""
+        """The objects that have ever referenced an owner, by the owner's UID, in the order of their first reference."""
         self._waiting: dict[str, Place] = {}
-        """Owners that go with, or without, their dependents, by uid."""
+        """The owners in foreground or orphan deletion, by UID."""
 
     def keys(self, change: Change) -> Iterable[tuple[str, ...]]:
-        """Look at the dependents of what goes, and at what has owners."""
+        """Queue the dependents of a deleted object, and any changed object that has owners."""
         metadata = change.object["metadata"]
         place = (change.resource, change.namespace, change.name)
         for owner in metadata.get("ownerReferences") or ():
@@ -54,7 +54,7 @@ class GarbageCollector(Controller):
             yield "look", metadata["uid"]
 
     def sync(self, key: tuple[str, ...]) -> None:
-        """Delete what has no owner left; let go an owner that waited for its dependents."""
+        """Delete an object whose owners are all gone, or release an owner that was waiting for its dependents."""
         if key[0] == "gone":
             for resource, dependent in self._dependents(key[1]):
                 self._check_owners(resource, dependent)
@@ -83,7 +83,7 @@ class GarbageCollector(Controller):
     def _exists(self, obj: Json, owner: Json) -> bool:
         resource = self.cluster.catalogue.by_kind(owner["apiVersion"], owner["kind"])
         if resource is None:
-            return True  # a kind that is not served: nothing is known, nothing is deleted
+            return True  # the kind is not served, so assume that the owner exists
         namespace = obj["metadata"].get("namespace", "") if resource.namespaced else ""
         found = self.store.get(resource, namespace, owner["name"])
         return found is not None and found["metadata"]["uid"] == owner["uid"]
@@ -101,7 +101,7 @@ class GarbageCollector(Controller):
             self._release(place[0], owner, FOREGROUND)
 
     def _blocked(self, uid: str) -> bool:
-        """Delete the dependents; say whether one that blocks its owner is still there."""
+        """Delete an owner's dependents; return whether a dependent with blockOwnerDeletion still exists."""
         blocked = False
         for resource, dependent in self._dependents(uid):
             metadata = dependent["metadata"]
@@ -130,7 +130,7 @@ class GarbageCollector(Controller):
                 resource, owner, lambda draft: draft["metadata"]["finalizers"].remove(finalizer)
             )
         except (StatusError, ValueError):
-            return  # somebody else let go of it
+            return  # the finalizer has already been removed
 
     def _dependents(self, uid: str) -> list[tuple[Resource, Json]]:
         there = ((place[0], self.store.get(*place)) for place in tuple(self._owned.get(uid, ())))

@@ -1,4 +1,4 @@
-"""Namespaces: one that is deleted stays Terminating until all that is in it is gone."""
+"""The namespace controller: a deleted namespace stays Terminating until all its objects are gone."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ Json = dict[str, Any]
 
 
 class NamespaceController(Controller):
-    """Keys are names of namespaces."""
+    """Empties and removes deleted namespaces. Keys are their names."""
 
     def keys(self, change: Change) -> Iterable[str]:
-        """Look at a namespace that is to go, and again whenever something in it has gone."""
+        """Queue a namespace when it is marked for deletion, and again whenever one of its objects is removed."""
         if change.resource.qualified == "namespaces":
             if is_terminating(change.object) and change.type != "DELETED":
                 yield change.name
@@ -26,7 +26,7 @@ class NamespaceController(Controller):
             yield change.namespace
 
     def sync(self, name: str) -> None:
-        """Delete what is left; let the namespace go when nothing is."""
+        """Delete the namespace's remaining objects, and remove the namespace once it is empty."""
         namespaces = self.cluster.resource("namespaces")
         namespace = self.store.get(namespaces, "", name)
         if namespace is None or not is_terminating(namespace):

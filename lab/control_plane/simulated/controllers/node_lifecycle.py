@@ -1,7 +1,7 @@
-"""The node lifecycle controller: what the cluster makes of a node's silence, and of what the node says.
+"""The node lifecycle controller, which reacts to a node's conditions and to missing heartbeats.
 
-A node whose lease is not renewed becomes Unknown, its pods lose Ready, and it is tainted. The processes on it may
-well run on: nothing here knows.
+A node whose lease is not renewed becomes Unknown and is tainted, and its pods become not Ready. The processes on the
+node may still be running; the controller cannot know.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ PRESSURES = ("MemoryPressure", "DiskPressure", "PIDPressure")
 
 
 class NodeLifecycleController(Controller):
-    """Keys are names of nodes."""
+    """Maintains the conditions and taints of nodes. Keys are node names."""
 
     def __init__(self, cluster: Cluster, grace: float) -> None:
         super().__init__(cluster)
         self._grace = grace
 
     def keys(self, change: Change) -> Iterable[str]:
-        """Look at a node when it or its lease changes, and at all when one becomes ready or ceases to be."""
+        """Queue a node when it or its lease changes, and all nodes when the readiness of any node changes."""
         if change.resource.qualified == "leases.coordination.k8s.io" and change.namespace == LEASES:
             yield change.name
         if change.resource.qualified != "nodes":
@@ -46,12 +46,12 @@ class NodeLifecycleController(Controller):
             yield from (node["metadata"]["name"] for node in self.store.list(change.resource))
 
     def sync(self, name: str) -> float | None:
-        """Judge a node's silence, then its taints."""
+        """Mark the node as Unknown if its heartbeat is overdue, then update its taints."""
         nodes = self.cluster.resource("nodes")
         node = self.store.get(nodes, "", name)
         if node is None:
             return None
-        silence = self._silence(node)
+        silence = self._seconds_since_heartbeat(node)
         ready = condition(node, "Ready")
         if silence >= self._grace and (ready is None or ready["status"] != "Unknown"):
             self._declare_unknown(node)
@@ -60,8 +60,8 @@ class NodeLifecycleController(Controller):
         self._taint(node)
         return max(0.1, self._grace - silence) if silence < self._grace else None
 
-    def _silence(self, node: Json) -> float:
-        """Seconds since the node was last heard of: its lease, its status, its creation."""
+    def _seconds_since_heartbeat(self, node: Json) -> float:
+        """Return the seconds since the node's latest lease renewal, status update or creation."""
         leases = self.cluster.resource("leases", "coordination.k8s.io")
         lease = self.store.get(leases, LEASES, node["metadata"]["name"])
         ready = condition(node, "Ready") or {}
@@ -86,12 +86,12 @@ class NodeLifecycleController(Controller):
         record(self.cluster, node, "NodeNotReady", f"Node {name} status is now: NodeNotReady", SOURCE)
 
     def _taint(self, node: Json) -> None:
-        """Keep the taints that follow from the node's condition and from its cordon; leave all others alone."""
+        """Update the taints that follow from the node's condition and its cordon; leave other taints unchanged."""
         present = node.get("spec", {}).get("taints") or []
         others = [taint for taint in present if taint["key"] not in OURS]
         anybody_ready = any(is_ready(found) for found in self.store.each(self.cluster.resource("nodes")))
         due = _due_taints(node, evict=anybody_ready)
-        wanted = others + [self._as_before(present, taint) for taint in due]
+        wanted = others + [self._keep_time_added(present, taint) for taint in due]
         if _order(present) == _order(wanted):
             return
 
@@ -102,15 +102,15 @@ class NodeLifecycleController(Controller):
 
         self.cluster.change(self.cluster.resource("nodes"), node, edit)
 
-    def _as_before(self, present: list[Json], wanted: Json) -> Json:
-        """Keep the time at which a taint was added."""
+    def _keep_time_added(self, present: list[Json], wanted: Json) -> Json:
+        """Preserve the time at which an existing taint was added."""
         same = (
             found for found in present if (found["key"], found["effect"]) == (wanted["key"], wanted["effect"])
         )
         return next(same, {**wanted, "timeAdded": timestamp()})
 
     def _pods_not_ready(self, node: str) -> None:
-        """Take Ready from the pods of a node that fell silent; one that says NotReady does so itself."""
+        """Mark the pods of an unreachable node as not Ready; a node that reports NotReady updates its pods itself."""
         pods = self.cluster.resource("pods")
         for pod in self.store.list(pods):
             if pod["spec"].get("nodeName") == node and is_ready(pod):
@@ -121,7 +121,7 @@ class NodeLifecycleController(Controller):
 
 
 def _due_taints(node: Json, *, evict: bool) -> Iterable[Json]:
-    """Say which taints a node must have; where no node at all is ready, nothing is evicted from any."""
+    """Return the taints that a node must have; if no node is ready, no node gets a taint that evicts pods."""
     ready = condition(node, "Ready")
     if ready is not None and ready["status"] != "True":
         key = UNREACHABLE if ready["status"] == "Unknown" else NOT_READY

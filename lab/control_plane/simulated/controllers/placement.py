@@ -1,7 +1,7 @@
-"""Where a pod can go: the scheduler's filters, in its order, each giving the real one's reason.
+"""The scheduler's filters, in the real scheduler's order and with its reasons for rejecting a node.
 
-The order decides which reason a node gets, since the first filter that refuses it is the one that is told.
-Resources are not counted: the lab promises none.
+The order matters, since only the first filter that rejects a node is reported. Resource requests are ignored, as the
+lab guarantees no resources.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ UNSCHEDULABLE = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedul
 HARD = "requiredDuringSchedulingIgnoredDuringExecution"
 SOFT = "preferredDuringSchedulingIgnoredDuringExecution"
 Domain = tuple[str, str]
-"""A label of nodes, and its value."""
+"""A topology domain: a node label and its value."""
 
 
 class Situation:
-    """What the filters look at besides the node; what is the same for all nodes is found out once, if it is asked."""
+    """The inputs of the filters other than the node; values common to all nodes are computed once, on first use."""
 
     def __init__(self, cluster: Cluster, pod: Json) -> None:
         self.pod = pod
@@ -33,12 +33,12 @@ class Situation:
 
     @cached_property
     def volumes(self) -> Sequence[Json]:
-        """The pod's volumes; `UnboundError` where a claim does not allow the pod anywhere yet."""
+        """The pod's volumes; raises `UnboundError` if a claim keeps the pod from being scheduled on any node yet."""
         return _bound_volumes(self._cluster, self.pod)
 
     @cached_property
     def placed(self) -> Sequence[Json]:
-        """The pods that have a node, and still need it."""
+        """The pods that are bound to a node and still occupy it."""
         return [found for found in self._pods() if _is_placed(found)]
 
     def _pods(self) -> Iterable[Json]:
@@ -52,38 +52,38 @@ class Situation:
 
     @cached_property
     def avoided(self) -> frozenset[Domain]:
-        """Where pods are that this one keeps away from."""
+        """The topology domains that this pod's required anti-affinity excludes."""
         terms = _anti_affinity(self.pod)
         concerned = (
-            (term, other) for term in terms for other in self.placed if _concerns(term, self.pod, other)
+            (term, other) for term in terms for other in self.placed if _term_selects(term, self.pod, other)
         )
         return _domains(self._cluster, concerned)
 
     @cached_property
     def disliked(self) -> frozenset[Domain]:
-        """Where pods are that this one would rather keep away from; each preference has the same weight."""
+        """The topology domains that this pod's preferred anti-affinity avoids; all preferences have the same weight."""
         preferred = ((self.pod["spec"].get("affinity") or {}).get("podAntiAffinity") or {}).get(SOFT) or ()
         terms = [preference["podAffinityTerm"] for preference in preferred]
         concerned = (
-            (term, other) for term in terms for other in self.placed if _concerns(term, self.pod, other)
+            (term, other) for term in terms for other in self.placed if _term_selects(term, self.pod, other)
         )
         return _domains(self._cluster, concerned)
 
     @cached_property
     def closed(self) -> frozenset[Domain]:
-        """Where pods are that keep this one away."""
+        """The topology domains from which the anti-affinity of other pods excludes this pod."""
         concerned = (
             (term, other)
             for other in self._pods()
             if "affinity" in other["spec"] and _is_placed(other)
             for term in _anti_affinity(other)
-            if _concerns(term, other, self.pod)
+            if _term_selects(term, other, self.pod)
         )
         return _domains(self._cluster, concerned)
 
 
 class UnboundError(Exception):
-    """The pod's claims do not allow it anywhere yet; the message is the scheduler's."""
+    """The pod's claims keep it from being scheduled on any node yet; the message is the real scheduler's."""
 
 
 def _is_placed(pod: Json) -> bool:
@@ -91,7 +91,7 @@ def _is_placed(pod: Json) -> bool:
 
 
 def _domains(cluster: Cluster, terms: Iterable[tuple[Json, Json]]) -> frozenset[Domain]:
-    """The domains, as each term draws them, of the pods that it is about."""
+    """Return the topology domains of the pods that each affinity term selects."""
     found = set()
     for term, other in terms:
         node = cluster.store.get(cluster.resource("nodes"), "", other["spec"]["nodeName"])
@@ -106,8 +106,8 @@ def _anti_affinity(pod: Json) -> Iterable[Json]:
     return terms
 
 
-def _concerns(term: Json, holder: Json, other: Json) -> bool:
-    """Whether a term of one pod means another pod."""
+def _term_selects(term: Json, holder: Json, other: Json) -> bool:
+    """Whether an affinity term of one pod selects another pod."""
     namespaces = term.get("namespaces") or [holder["metadata"]["namespace"]]
     named = other["metadata"]["namespace"] in namespaces
     return named and matches_selector(term.get("labelSelector"), labels_of(other))
@@ -123,7 +123,7 @@ def _single_writers(volumes: Sequence[Json]) -> set[str]:
 
 
 def _claims_in_use(pod: Json, placed: Sequence[Json]) -> set[str | None]:
-    """The claims of the pods beside this one."""
+    """Return the claims that other pods use."""
     namespace = pod["metadata"]["namespace"]
     return {
         (volume.get("persistentVolumeClaim") or {}).get("claimName")
@@ -179,7 +179,7 @@ def _selected(seen: Situation, node: Json) -> bool:
 
 
 def _matches_terms(selector: Json | None, node: Json) -> bool:
-    """Judge a NodeSelector: its terms are alternatives."""
+    """Whether a node matches a NodeSelector, that is, at least one of its terms."""
     if selector is None:
         return True
     name = {"metadata.name": node["metadata"]["name"]}
@@ -220,7 +220,7 @@ IN_USE = (
 )
 APART = "node(s) didn't match pod anti-affinity rules"
 KEPT_APART = "node(s) didn't satisfy existing pods anti-affinity rules"
-# The reasons of which another pod's end may leave none.
+# The reasons for a rejection that the removal of another pod can resolve.
 BY_PODS = frozenset({IN_USE, APART, KEPT_APART})
 FILTERS: tuple[tuple[Callable[[Situation, Json], bool], str], ...] = (
     (_schedulable, "node(s) were unschedulable"),

@@ -1,4 +1,4 @@
-"""Events: what controllers tell people about an object. A repeated one is counted, not written again."""
+"""Records the controllers' Events. A repeated Event increments the count of the existing Event."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Json = dict[str, Any]
 def record(
     cluster: Cluster, about: Json, reason: str, message: str, source: str, *, warning: bool = False
 ) -> None:
-    """Write an event, or count it once more; a namespace that is going takes none."""
+    """Create an Event or increment its count; Events in a terminating namespace are dropped."""
     events = cluster.resource("events")
     metadata = about["metadata"]
     namespace = metadata.get("namespace", "default")

@@ -1,7 +1,7 @@
-"""ControllerRevisions: the pod templates that a StatefulSet has had, told apart by content.
+"""ControllerRevisions: the pod templates that a StatefulSet has had, identified by their content.
 
-A template that returns to an earlier one gets that one's revision back, with a new number: this is why pods
-that were never restarted match again once an edit is taken back.
+A template that is reverted to earlier content reuses the earlier revision, with a new number. This is why pods that
+were never restarted match the template again once an edit is rolled back.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def owned_revisions(cluster: Cluster, sts: Json) -> list[Json]:
 
 
 def current_and_update(cluster: Cluster, sts: Json) -> tuple[Json, Json]:
-    """Return the revision that the set comes from and the one that its template is, creating what is missing."""
+    """Return the StatefulSet's current revision and its update revision, creating a missing revision."""
     revisions = owned_revisions(cluster, sts)
     update = _update_revision(cluster, sts, revisions)
     named = (sts.get("status") or {}).get("currentRevision")
@@ -41,7 +41,7 @@ def template_of(revision: Json) -> Json:
 
 
 def truncate(cluster: Cluster, sts: Json, pods: list[Json], *live: Json) -> None:
-    """Forget the oldest revisions that nothing uses, beyond the limit that the set allows."""
+    """Delete the oldest unused revisions that exceed the StatefulSet's revisionHistoryLimit."""
     in_use = {revision["metadata"]["name"] for revision in live}
     in_use |= {(pod["metadata"].get("labels") or {}).get("controller-revision-hash") for pod in pods}
     history = [found for found in owned_revisions(cluster, sts) if found["metadata"]["name"] not in in_use]

@@ -1,9 +1,9 @@
-"""The scheduler: binds a pod to a node that every filter admits, or says on the pod why none does.
+"""The scheduler: binds a pod to a node that passes every filter, or reports on the pod why no node does.
 
-Of several nodes it takes one without a pod that this one would rather avoid, and of these the one with the fewest pods.
-A pod that fits nowhere is looked at again when something has changed that helps it (a node that now takes it; a pod
-gone that was in its way), as by the real one's queueing hints: in a fleet every cordon would have it look at hundreds
-(https://kubernetes.io/docs/concepts/scheduling-eviction/scheduling-framework/#queueinghint).
+Among several nodes it prefers those that satisfy the pod's preferred anti-affinity, then the node with the fewest pods.
+An unschedulable pod is retried only after a change that can help it, such as a node that now fits or the removal of a
+conflicting pod, as with the real scheduler's queueing hints. Otherwise every cordon in a fleet would retry hundreds of
+pods (https://kubernetes.io/docs/concepts/scheduling-eviction/scheduling-framework/#queueinghint).
 """
 
 from __future__ import annotations
@@ -40,36 +40,40 @@ class Scheduler(Controller):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._refused: dict[tuple[str, str], frozenset[str]] = {}
-        """The pods that fit nowhere when they were looked at last, and for which reasons."""
+        """The pods that were unschedulable at their last attempt, with the reasons."""
 
     def keys(self, change: Change) -> Iterable[tuple[str, str]]:
-        """Look at a new pod, and at those that wait for what a node, a volume or another pod has become."""
+        """Queue a new pod, and the unschedulable pods that a change of a node, a volume or another pod may help."""
         what = change.resource.qualified
         if what == "pods" and change.type != "DELETED" and _waits(change.object):
-            return [(change.namespace, change.name)] if _is_new(change) else []
+            return [(change.namespace, change.name)] if _needs_scheduling(change) else []
         if what == "pods":
             self._refused.pop((change.namespace, change.name), None)
-            return self._kept_away() if _makes_room(change) else []
+            return self._blocked_by_other_pods() if _makes_room(change) else []
         if what == "nodes":
             return self._helped_by(change)
         if (namespace := _concerned_by_volume(change)) is not None:
             return [pod for pod in self._refused if pod[0] == namespace]
         return []
 
-    def _kept_away(self) -> list[tuple[str, str]]:
-        """The pods that another pod keeps away from some node."""
+    def _blocked_by_other_pods(self) -> list[tuple[str, str]]:
+        """Return the unschedulable pods that another pod excludes from some node."""
         return [pod for pod, reasons in self._refused.items() if reasons & BY_PODS]
 
     def _helped_by(self, change: Change) -> list[tuple[str, str]]:
-        """The pods that a node would take now; which node a pod is on says what it keeps others away from, too."""
+        """Return the unschedulable pods that a node's change may help; its labels also define anti-affinity domains."""
         before, node = change.previous or NOTHING, change.object
-        moved = self._kept_away() if labels_of(before) != labels_of(node) or change.type == "DELETED" else []
+        moved = (
+            self._blocked_by_other_pods()
+            if labels_of(before) != labels_of(node) or change.type == "DELETED"
+            else []
+        )
         if change.type == "DELETED" or not _changed(change):
             return moved
         return [*moved, *(pod for pod in tuple(self._refused) if self._admits(node, pod))]
 
     def _admits(self, node: Json, key: tuple[str, str]) -> bool:
-        """Whether a node would take a pod that waits; if not, why is remembered."""
+        """Whether a node now fits an unschedulable pod; if it does not, record the reason."""
         pod = self.store.get(self.cluster.resource("pods"), *key)
         if pod is None:
             return False
@@ -82,7 +86,7 @@ class Scheduler(Controller):
         return reason is None
 
     def sync(self, key: tuple[str, str]) -> None:
-        """Place one pod, or explain."""
+        """Bind one pod to a node, or report why the pod is unschedulable."""
         self._refused.pop(key, None)
         pod = self.store.get(self.cluster.resource("pods"), *key)
         if pod is None or not _waits(pod):
@@ -91,7 +95,7 @@ class Scheduler(Controller):
         nodes = self.store.list(self.cluster.resource("nodes"))
         seen = Situation(self.cluster, pod)
         try:
-            _ = seen.volumes  # before any node is looked at, as the real one does
+            _ = seen.volumes  # check the volumes before any node, as the real scheduler does
         except UnboundError as error:
             self._explain(pod, len(nodes), f"{error}.")
             return
@@ -132,18 +136,18 @@ class Scheduler(Controller):
 
 
 def _changed(change: Change) -> bool:
-    """Whether something else than the status is not as before."""
+    """Whether the object changed in anything other than its status."""
     before, after = change.previous or NOTHING, change.object
     return labels_of(before) != labels_of(after) or before.get("spec") != after.get("spec")
 
 
-def _is_new(change: Change) -> bool:
-    """Whether a pod that waits is to be looked at: what is said about it changes nothing."""
+def _needs_scheduling(change: Change) -> bool:
+    """Whether a change of a pending pod needs a scheduling attempt; a status update does not."""
     return change.previous is None or _changed(change)
 
 
 def _makes_room(change: Change) -> bool:
-    """Whether another pod is in nobody's way any more."""
+    """Whether a change means that a pod no longer blocks other pods."""
     before, after = change.previous or NOTHING, change.object
     ended = phase(after) in FINISHED and phase(before) not in FINISHED
     return change.type == "DELETED" or ended or labels_of(before) != labels_of(after)
@@ -165,7 +169,7 @@ def _waits(pod: Json) -> bool:
 
 
 def _best(seen: Situation, nodes: list[Json]) -> str:
-    if len(nodes) == 1:  # nothing to count, which takes long in a fleet
+    if len(nodes) == 1:  # skip counting pods, which is slow in a fleet
         return str(nodes[0]["metadata"]["name"])
     used = Counter(pod["spec"]["nodeName"] for pod in seen.placed)
     avoided: dict[str, bool] = {node["metadata"]["name"]: is_within(node, seen.disliked) for node in nodes}

@@ -1,6 +1,6 @@
 """A StatefulSet's pods: their names, their labels, their volumes, and the revision that each is created at.
 
-The last is where a rollout goes wrong: without `rollingUpdate` a pod is created again at the *old* revision
+The revision is where a rollout goes wrong: without `rollingUpdate` a pod is created again at the *old* revision
 while its ordinal is below `status.currentReplicas`; with it, while its ordinal is below the partition.
 """
 
@@ -83,14 +83,14 @@ def _volumes(sts: Json, spec: Json, ordinal: int) -> list[Json]:
 
 
 def claim_name(sts: Json, template: str, ordinal: int) -> str:
-    """The name of the claim that a pod keeps over all its lives."""
+    """The name of a pod's claim, which stays the same when the pod is recreated."""
     return f"{template}-{sts['metadata']['name']}-{ordinal}"
 
 
 def create_missing_claims(cluster: Cluster, sts: Json, ordinal: int) -> str:
-    """Create the claims of an ordinal that are not there; returns the name of one that is being deleted, if any.
+    """Create the claims of an ordinal that are missing; return the name of a claim that is being deleted, if any.
 
-    No pod is made for such a one (`createPersistentVolumeClaims` in Kubernetes' stateful_pod_control.go).
+    Such a claim blocks the pod's creation (`createPersistentVolumeClaims` in Kubernetes' stateful_pod_control.go).
     """
     going = ""
     resource = cluster.resource("persistentvolumeclaims")

@@ -1,8 +1,8 @@
-"""The StatefulSet controller, a port of the decisions of the real one (1.34, MaxUnavailableStatefulSet off).
+"""The StatefulSet controller, a port of the real controller's decisions (1.34, MaxUnavailableStatefulSet off).
 
-Its order is the real one's, and its traps with it: under OrderedReady the first pod that is not Ready stops
-everything behind it, and nothing that is missing behind it is created; a rollout goes from the highest
-ordinal down, consults neither budgets nor the health of the application, and waits only for Ready.
+It keeps the real controller's order, and therefore its pitfalls. Under OrderedReady, the first pod that is not Ready
+blocks all higher ordinals, and missing pods among them are not created. A rollout starts at the highest ordinal,
+ignores PodDisruptionBudgets and the application's health, and waits only for Ready.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ RETRY_SECONDS = 1.0
 
 @dataclass
 class _Round:
-    """What one look at a StatefulSet works on."""
+    """The state that one sync of a StatefulSet works on."""
 
     sts: Json
     current: Json
@@ -66,7 +66,7 @@ class StatefulSetController(Controller):
     """Keys are (namespace, name) of StatefulSets."""
 
     def keys(self, change: Change) -> Iterable[tuple[str, str]]:
-        """Look at a set when it or one of its pods changes."""
+        """Queue a StatefulSet when it or one of its pods changes."""
         if change.resource.qualified == "statefulsets.apps" and change.type != "DELETED":
             yield change.namespace, change.name
         if change.resource.qualified == "pods":
@@ -75,7 +75,7 @@ class StatefulSetController(Controller):
                 yield change.namespace, owner["name"]
 
     def sync(self, key: tuple[str, str]) -> float | None:
-        """Bring one set a step further, then write its status."""
+        """Take the next step towards the StatefulSet's spec, then write its status."""
         resource = self.cluster.resource("statefulsets", "apps")
         sts = self.store.get(resource, *key)
         if sts is None:
@@ -96,7 +96,7 @@ class StatefulSetController(Controller):
         return [pod for pod in found if (controller_of(pod) or {}).get("uid") == uid]
 
     def _partition(self, work: _Round) -> None:
-        """Sort the pods into those that are wanted, made up where they are missing, and those that are not."""
+        """Split the pods into the wanted replicas, with an unsaved Pod for each missing one, and the surplus pods."""
         by_ordinal = {ordinal_of(pod["metadata"]["name"]): pod for pod in work.pods}
         wanted = range(work.start, work.start + work.spec["replicas"])
         work.replicas = [
@@ -118,7 +118,7 @@ class StatefulSetController(Controller):
             self._roll(work)
 
     def _blocked_by(self, work: _Round, index: int) -> bool:
-        """Create or replace one replica; say whether those behind it must wait for it."""
+        """Create or replace one replica; return whether the higher ordinals must wait for it."""
         pod = work.replicas[index]
         if phase(pod) in ("Failed", "Succeeded"):
             if not is_terminating(pod):
@@ -148,7 +148,7 @@ class StatefulSetController(Controller):
         return False
 
     def _roll(self, work: _Round) -> None:
-        """Delete the highest pod that is not at the update revision, unless one above it is still coming up."""
+        """Delete the outdated pod with the highest ordinal, unless a pod with a higher ordinal is still starting."""
         rolling = work.spec["updateStrategy"].get("rollingUpdate") or {}
         for pod in reversed(work.replicas[int(rolling.get("partition", 0)) :]):
             if revision_of(pod) != work.update["metadata"]["name"] and not is_terminating(pod):
@@ -214,7 +214,7 @@ class StatefulSetController(Controller):
         )
 
     def _status(self, work: _Round) -> Json:
-        """Count the pods as they were seen, with the one that this round deleted for the update taken off."""
+        """Compute the status from the observed pods, excluding a pod that this sync deleted for the update."""
         pods = [pod for pod in (*work.replicas, *work.condemned) if phase(pod)]
         ready = [pod for pod in pods if phase(pod) == "Running" and is_ready(pod)]
         staying = [revision_of(pod) for pod in pods if not is_terminating(pod)]

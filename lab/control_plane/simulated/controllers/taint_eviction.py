@@ -1,7 +1,7 @@
-"""Taint eviction: a pod that does not tolerate a NoExecute taint of its node, or not for ever, is deleted.
+"""Taint eviction: deletes a pod that does not tolerate a NoExecute taint of its node, or whose toleration expired.
 
-This is what marks the pods of an unreachable node for deletion after 300 s. They stay Terminating, since no
-kubelet confirms; nobody asks a PodDisruptionBudget.
+This controller marks the pods of an unreachable node for deletion after 300 s, regardless of any PodDisruptionBudget.
+The pods stay Terminating, since no kubelet confirms the deletion.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class TaintEvictionController(Controller):
         self._since: dict[str, float] = {}  # by uid: when the taint was first seen with the pod
 
     def keys(self, change: Change) -> Iterable[tuple[str, str]]:
-        """Look at a pod when it changes, and at all pods of a node when its taints do."""
+        """Queue a pod when it changes, and all pods of a node when the node's taints change."""
         if change.resource.qualified == "pods" and change.type != "DELETED":
             yield change.namespace, change.name
         if change.resource.qualified == "nodes" and _taints(change.object) != _taints(change.previous or {}):
@@ -37,13 +37,13 @@ class TaintEvictionController(Controller):
                     yield pod["metadata"]["namespace"], pod["metadata"]["name"]
 
     def sync(self, key: tuple[str, str]) -> float | None:
-        """Delete a pod whose time on its node is over; say when it will be."""
+        """Delete the pod if its toleration has expired; otherwise return the seconds until it expires."""
         pods = self.cluster.resource("pods")
         pod = self.store.get(pods, *key)
         if pod is None or is_terminating(pod) or not pod["spec"].get("nodeName"):
             return None
         node = self.store.get(self.cluster.resource("nodes"), "", pod["spec"]["nodeName"])
-        patience = [_patience(pod, taint) for taint in _taints(node or {})]
+        patience = [_toleration_seconds(pod, taint) for taint in _taints(node or {})]
         limits = [seconds for seconds in patience if seconds is not None]
         uid = pod["metadata"]["uid"]
         if not limits:
@@ -86,8 +86,8 @@ def _taints(node: Json) -> list[Json]:
     return [taint for taint in taints if taint["effect"] == "NoExecute"]
 
 
-def _patience(pod: Json, taint: Json) -> float | None:
-    """How many seconds the pod stays in spite of the taint; None is for ever."""
+def _toleration_seconds(pod: Json, taint: Json) -> float | None:
+    """Return for how many seconds the pod tolerates the taint; None means forever."""
     covering = [found for found in pod["spec"].get("tolerations", ()) if tolerates(found, taint)]
     if not covering:
         return 0.0

@@ -1,7 +1,7 @@
-"""Claims and volumes: binding one to the other, and keeping both while they are used.
+"""Binds claims to volumes, and protects both from deletion while they are in use.
 
-A volume that names its claim is bound to it; otherwise the smallest that is large enough. A claim that a pod
-uses, and a volume that a claim holds, outlive their deletion until they are free.
+A claim is bound to the volume that is reserved for it, or else to the smallest volume that is large enough. The
+deletion of a claim that a pod uses, or of a volume that is bound to a claim, completes only once it is unused.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class VolumeBinder(Controller):
     """Keys are ("claim", namespace, name) and ("volume", "", name)."""
 
     def keys(self, change: Change) -> Iterable[tuple[str, str, str]]:
-        """Look at what changed, and at every claim without a volume when a volume appears."""
+        """Queue the changed claim or volume, and every unbound claim when a volume is added."""
         if change.resource.qualified == "persistentvolumeclaims":
             yield "claim", change.namespace, change.name
             if volume := change.object["spec"].get("volumeName"):
@@ -45,7 +45,7 @@ class VolumeBinder(Controller):
                     yield "claim", claim["metadata"]["namespace"], claim["metadata"]["name"]
 
     def sync(self, key: tuple[str, str, str]) -> None:
-        """Bind a claim, or write what a volume's claim makes of it."""
+        """Bind a claim, or update a volume's status according to its claim."""
         kind, namespace, name = key
         if kind == "claim":
             claim = self.store.get(self.cluster.resource("persistentvolumeclaims"), namespace, name)
@@ -68,7 +68,7 @@ class VolumeBinder(Controller):
             self._bind(claim, volume)
 
     def _best(self, claim: Json) -> Json | None:
-        """Choose the volume that waits for this claim, else the smallest that fits."""
+        """Choose the volume that is reserved for this claim, or else the smallest volume that fits."""
         volumes = self.store.list(self.cluster.resource("persistentvolumes"))
         reserved = [volume for volume in volumes if _is_reserved_for(volume, claim)]
         fitting = [
@@ -147,10 +147,10 @@ def _fits(volume: Json, claim: Json) -> bool:
 
 
 class VolumeProtection(Controller):
-    """Keys are (plural, namespace, name) of claims and volumes that are to go."""
+    """Delays the deletion of claims and volumes that are in use. Keys are their (plural, namespace, name)."""
 
     def keys(self, change: Change) -> Iterable[tuple[str, str, str]]:
-        """Look at what is marked for deletion, and again when its last user may have gone."""
+        """Queue a claim or volume that is marked for deletion, and again when its last user may be gone."""
         qualified = change.resource.qualified
         if qualified in ("persistentvolumeclaims", "persistentvolumes") and is_terminating(change.object):
             yield qualified, change.namespace, change.name
@@ -162,7 +162,7 @@ class VolumeProtection(Controller):
             yield "persistentvolumes", "", name
 
     def sync(self, key: tuple[str, str, str]) -> None:
-        """Let go of what is not used any more."""
+        """Remove the protection finalizer from a claim or volume that is no longer in use."""
         plural, namespace, name = key
         resource = self.cluster.resource(plural)
         obj = self.store.get(resource, namespace, name)
