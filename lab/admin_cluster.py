@@ -263,9 +263,8 @@ class AdminCluster:
         return dict(zip(self.replicas, read, strict=True))
 
     async def _judgement(self) -> Judgement:
-        acknowledged = set(
-            self.workload.ledger.acknowledged
-        )  # copied before reading etcd: writers may still run
+        # Copied before reading etcd: writers may still run.
+        acknowledged = set(self.workload.ledger.acknowledged)
         read = await self._keys()
         return judge.judge(
             acknowledged=acknowledged,

@@ -17,7 +17,7 @@ from lab.models import TrafficReport
 from lab.workload import Ledger, Workload
 
 T = TypeVar("T")
-TAKES_TURNS = 0.0005
+SWITCH_INTERVAL = 0.0005
 """The interpreter's thread switch interval in seconds: how long a busy thread can keep the other thread waiting."""
 
 
@@ -32,7 +32,7 @@ class Writers:
         self._workload = Workload(gateway, replicas, self._loop.time)
 
     async def __aenter__(self) -> Self:
-        sys.setswitchinterval(TAKES_TURNS)
+        sys.setswitchinterval(SWITCH_INTERVAL)
         self._thread.start()
         return self
 

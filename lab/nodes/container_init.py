@@ -38,7 +38,7 @@ HOST_LINKS = ("/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 HOST_LIBRARIES = ("/usr/lib", "/usr/lib32", "/usr/lib64", "/usr/libx32", "/nix")
 LIBRARY_LINKS = ("/lib", "/lib32", "/lib64", "/libx32")
 HOST_SETTINGS = ("/etc/alternatives", "/etc/ld.so.cache", "/etc/ld.so.conf", "/etc/ld.so.conf.d")
-STREAMS, LONGEST_ORDER = 3, 1 << 17
+STREAMS, MAX_REQUEST_BYTES = 3, 1 << 17
 DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -144,10 +144,8 @@ def _exec(spec: dict[str, Any]) -> NoReturn:
     os.setsid()
     if spec["tty"]:
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-    for name in (
-        signal.SIGPIPE,
-        signal.SIGXFSZ,
-    ):  # Python ignores both signals, and an ignored signal stays ignored after exec
+    # Python ignores both signals, and an ignored signal stays ignored after exec.
+    for name in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(name, signal.SIG_DFL)
     os.chdir(spec["cwd"])
     try:
@@ -192,7 +190,7 @@ def _prepare_exec(spec: dict[str, Any]) -> None:
         _check(_libc.setns(descriptor, kind), "setns")
 
 
-def _tell_why(status: int, error: OSError) -> None:
+def _report_failure(status: int, error: OSError) -> None:
     os.write(status, json.dumps({"errno": error.errno, "message": str(error)}).encode() + b"\n")
 
 
@@ -208,7 +206,7 @@ def _spawn(spec: dict[str, Any], status: int) -> None:
             _enter_own_root(spec)
         _exec(spec)
     except OSError as error:
-        _tell_why(status, error)
+        _report_failure(status, error)
         os._exit(128)
 
 
@@ -216,18 +214,17 @@ def main() -> None:
     """Serve requests one at a time, each with its own streams, until the supervisor exits."""
     channel = socket.socket(fileno=int(sys.argv[1]))
     while True:
-        request, descriptors, _, _ = socket.recv_fds(channel, LONGEST_ORDER, STREAMS + 1)
+        request, descriptors, _, _ = socket.recv_fds(channel, MAX_REQUEST_BYTES, STREAMS + 1)
         if not request:
             return
-        for (
-            descriptor
-        ) in descriptors:  # an inherited descriptor would keep the streams open after the command exits
+        # An inherited descriptor would keep the streams open after the command exits.
+        for descriptor in descriptors:
             os.set_inheritable(descriptor, False)
         *streams, status = descriptors
         try:
             helper = os.fork()
         except OSError as error:  # the next request may succeed
-            _tell_why(status, error)
+            _report_failure(status, error)
         else:
             if not helper:
                 channel.close()

@@ -48,9 +48,8 @@ class PodNetwork:
         lines = ["link set lo up", f"link add {BRIDGE} type bridge", f"link set {BRIDGE} up"]
         lines.append(f"addr add {GATEWAY}/{POD_NETWORK.prefixlen} dev {BRIDGE}")
         lines += [f"addr add {address}/{NODE_NETWORK.prefixlen} dev {BRIDGE}" for address in addresses]
-        lines.append(
-            f"route add default dev {BRIDGE}"
-        )  # leads nowhere, but a real API server needs a default route
+        # Leads nowhere, but a real API server needs a default route.
+        lines.append(f"route add default dev {BRIDGE}")
         await self._batch(lines)
         return addresses
 

@@ -137,9 +137,8 @@ class LabCgroups:
         remove_abandoned()
         name = PREFIX + secrets.token_hex(4)
         for hierarchy in hierarchies():
-            with _locked(
-                hierarchy.parent
-            ):  # otherwise another lab could remove the cgroup before it is locked
+            # Otherwise another lab could remove the cgroup before it is locked.
+            with _locked(hierarchy.parent):
                 self._roots.append(_create(hierarchy.parent / name))
                 self._locks.enter_context(_locked(self._roots[-1]))
         for root in self._roots:
