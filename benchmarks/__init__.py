@@ -1,1 +1,1 @@
-"""What is measured and how: `make bench`, or a part of it by `python -m benchmarks PART` (docs/benchmarks.md)."""
+"""The benchmarks. `make bench` runs all of them, and `python -m benchmarks PART` runs one (docs/benchmarks.md)."""

@@ -1,4 +1,4 @@
-"""`python -m benchmarks PART` measures one part and writes `benchmarks/results/PART.json`; `--help` names them."""
+"""`python -m benchmarks PART` runs one benchmark and writes `benchmarks/results/PART.json`."""
 
 from __future__ import annotations
 
@@ -12,45 +12,53 @@ from lab.options import LabOptions
 
 
 def arguments() -> argparse.Namespace:
-    """The command line."""
+    """Parse the command line."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parts = parser.add_subparsers(dest="part", required=True)
-    one = parts.add_parser("replacement", help="one replacement, five ways and none")
+    one = parts.add_parser("replacement", help="compare the ways of replacing one member")
     one.add_argument("--runs", type=int, default=10)
-    one.add_argument("--ways", default="abcdef", help="which of them")
+    one.add_argument(
+        "--ways",
+        default="abcdef",
+        help="a: runbook as written, b: completed runbook, c: replace-etcd,"
+        " d: replace-etcd with the PDB kept,"
+        " e: etcd only, f: no replacement",
+    )
     one.add_argument("--replica", default="kube-etcd-0")
     one.add_argument("--fault", default="corrupt-wal")
     one.add_argument("--pod-management", default="Parallel")
     one.add_argument("--database-size", default="0", help="such as 250MB")
-    one.add_argument("--name", default="replacement", help="of the file with the results")
+    one.add_argument("--name", default="replacement", help="name of the results file")
     start = parts.add_parser("startup", help="start-up and footprint")
     start.add_argument("--runs", type=int, default=10)
     parts.add_parser("history", help="the size of histories")
-    parts.add_parser("requests", help="what one replacement asks of the API server, by step")
+    parts.add_parser("requests", help="the requests of one replacement to the API server, by step")
     fleet = parts.add_parser("fleet", help="many user clusters at once, by one worker")
     fleet.add_argument(
         "--sizes",
         type=_size,
         nargs="+",
         default=["1", "10", "10real", "100", "500"],
-        help="10real: real etcd",
+        help="numbers of user clusters; 10real means 10 with real etcd",
     )
-    fleet.add_argument("--qps", type=float, default=0, help="the worker's rate limit; 0: what it can do")
-    fleet.add_argument("--activities", type=int, default=50, help="the worker's bound on steps at once")
-    node = parts.add_parser("node", help="a node dies with a member of each of many user clusters")
+    fleet.add_argument("--qps", type=float, default=0, help="the worker's rate limit; 0: no limit")
+    fleet.add_argument("--activities", type=int, default=50, help="the worker's limit on concurrent steps")
+    node = parts.add_parser("node", help="replace the members of many user clusters on a dead node")
     node.add_argument("--user-clusters", type=int, default=60)
-    parts.add_parser("report", help="write the tables and the picture, of the results that are there")
+    parts.add_parser("report", help="generate the tables and the picture from the stored results")
     return parser.parse_args()
 
 
 def _size(text: str) -> str:
     if re.fullmatch("[1-9][0-9]*(real)?", text) is None:
-        raise argparse.ArgumentTypeError(f"a number, or one with real etcd such as 10real, not {text!r}")
+        raise argparse.ArgumentTypeError(
+            f"expected a number such as 10, or 10real for real etcd, not {text!r}"
+        )
     return text
 
 
 def lab_options(asked: argparse.Namespace) -> LabOptions:
-    """The real control plane and the newest etcd 3.5 where they are, else what comes with the project."""
+    """Choose the real control plane and the newest etcd 3.5 if they are installed, else the bundled fallbacks."""
     newest = [folder for folder in etcd_assets() if folder.name.startswith("3.5.")][-1:]
     return LabOptions.model_validate(
         {
@@ -63,7 +71,7 @@ def lab_options(asked: argparse.Namespace) -> LabOptions:
 
 
 def main() -> int:
-    """Measure what was asked for; each part is imported only then."""
+    """Run the chosen benchmark. Only that benchmark's module is imported."""
     asked = arguments()
     if asked.part == "replacement":
         from benchmarks import replacement  # noqa: PLC0415

@@ -1,4 +1,4 @@
-"""Who asked the API server for what, and when: the audit log of a lab, reads included."""
+"""Reads the audit log of a lab's API server, to count and time the requests of one client."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 @dataclass(frozen=True)
 class Request:
-    """One request."""
+    """One request to the API server."""
 
     agent: str
     verb: str
@@ -27,12 +27,12 @@ class Request:
 
     @property
     def what(self) -> str:
-        """As a person would say it: `patch nodes`, `exec etcdctl`."""
+        """The kind of request, such as `patch nodes` or `exec etcdctl`."""
         return f"exec {self.command[0]}" if self.command else f"{self.verb} {self.resource}"
 
 
 def requests(log: Path, agent: str, begin: float, end: float) -> list[Request]:
-    """Those of a user agent that were received within a time, in the order in which they came."""
+    """Return the requests of a user agent that arrived between `begin` and `end`, in order of arrival."""
     found = [_request(json.loads(line)) for line in log.read_text().splitlines()]
     ours = {
         key: request
@@ -43,12 +43,12 @@ def requests(log: Path, agent: str, begin: float, end: float) -> list[Request]:
 
 
 def by_verb(found: Iterable[Request]) -> dict[str, int]:
-    """How many of each sort."""
+    """Count the requests of each kind."""
     return dict(Counter(request.what for request in found).most_common())
 
 
 def _request(event: dict[str, Any]) -> tuple[object, Request]:
-    """A watch has two lines, at its beginning and its end: they share an id."""
+    """Parse an audit event into a key and a request. The two events of a watch have the same key."""
     target = event.get("objectRef") or {}
     names = [target.get("resource"), target.get("subresource")]
     uri = event.get("requestURI", "")
@@ -72,18 +72,18 @@ def _seconds(text: str) -> float:
 
 
 def refused_additions(found: Iterable[Request]) -> dict[str, float]:
-    """How long etcd refused the new member (its HealthInterval): from the first `member add` to the last."""
+    """Return how long etcd refused the new member (its HealthInterval): from the first `member add` to the last."""
     sent = [request.began for request in found if _adds(request.command)]
     return {"etcd's HealthInterval": round(sent[-1] - sent[0], 3)} if len(sent) > 1 else {}
 
 
 def silent_probes(found: Iterable[Request], replica: str, begin: float, end: float) -> float:
-    """How long, within a time, at least one survivor waited for an answer of the failed member's endpoint; seconds."""
+    """Return the seconds between `begin` and `end` in which a probe waited for the failed member's endpoint."""
     return in_commands((request for request in found if _asks(request.command, replica)), begin, end)
 
 
 def in_commands(found: Iterable[Request], begin: float, end: float) -> float:
-    """How long, within a time, at least one command ran in a pod; seconds."""
+    """Return the seconds between `begin` and `end` in which at least one command ran in a pod."""
     spans = sorted(
         (request.began, min(request.ended, end))
         for request in found

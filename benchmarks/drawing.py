@@ -1,6 +1,6 @@
-"""The picture: the ways as bars on one time axis, with the windows without budget and without fault tolerance.
+"""Draws replacements as bars on one time axis, with the intervals without a PDB and without fault tolerance.
 
-Plain SVG, with colours that can be told apart in light and dark pages alike; no font is embedded.
+The output is plain SVG without embedded fonts, in colours that are distinguishable on light and dark pages.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
-from benchmarks.models import Replacements, Span, Walk
+from benchmarks.models import Measurement, Replacements, Span
 
 FILE = Path(__file__).parent.parent / "docs" / "images" / "replacement-timeline.svg"
 SHOWN = {
-    "b": "the runbook by hand, with what it forgets",
-    "c": "this product",
-    "d": "this product, PDB kept, only the replica drained",
+    "b": "the runbook by hand, with the omitted steps",
+    "c": "replace-etcd",
+    "d": "replace-etcd, PDB kept, only the failed pod evicted",
 }
 WIDTH, LEFT, RIGHT, TOP, ROW = 960, 20, 40, 40, 92
 STEPS = ("#9ecae9", "#c9dff0")
@@ -26,14 +26,14 @@ NARROW = 46
 
 
 def draw(result: Replacements) -> str:
-    """The SVG, of the median run of each way."""
-    walks = [walk for way in SHOWN if (walk := median_walk(result.walks, way)) is not None]
+    """Return the SVG, which shows the median run of each way."""
+    walks = [walk for way in SHOWN if (walk := median_run(result.walks, way)) is not None]
     scale = (WIDTH - LEFT - RIGHT) / max(walk.seconds for walk in walks)
     height = TOP + ROW * len(walks) + 56
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" role="img"'
         ' font-family="system-ui, sans-serif" font-size="12">',
-        "<title>One replacement by hand and by this product</title>",
+        "<title>One replacement by hand and by replace-etcd</title>",
         f'<rect width="{WIDTH}" height="{height}" fill="{PAPER}"/>',
     ]
     for number, walk in enumerate(walks):
@@ -43,8 +43,8 @@ def draw(result: Replacements) -> str:
     return "\n".join([*parts, "</svg>", ""])
 
 
-def median_walk(walks: Sequence[Walk], way: str) -> Walk | None:
-    """The run of a way whose time is nearest to the median."""
+def median_run(walks: Sequence[Measurement], way: str) -> Measurement | None:
+    """Return the run of a way whose duration is nearest to the median."""
     found = [walk for walk in walks if walk.way == way]
     if not found:
         return None
@@ -52,11 +52,11 @@ def median_walk(walks: Sequence[Walk], way: str) -> Walk | None:
     return min(found, key=lambda walk: abs(walk.seconds - middle))
 
 
-def _row(walk: Walk, top: float, scale: float) -> list[str]:
+def _row(walk: Measurement, top: float, scale: float) -> list[str]:
     restarts = (
         f"{walk.restarts} restarts of healthy members" if walk.restarts else "no healthy member restarted"
     )
-    head = f"({walk.way}) {SHOWN[walk.way]}: {walk.seconds:.1f} s, {restarts}"
+    head = f"{SHOWN[walk.way]}: {walk.seconds:.1f} s, {restarts}"
     parts = [_text(head, LEFT, top, weight="600")]
     for number, span in enumerate(walk.steps):
         parts.append(_bar(span, top + 8, 26, STEPS[number % 2], scale, name=True))
@@ -78,7 +78,7 @@ def _bar(span: Span, top: float, height: int, colour: str, scale: float, *, name
     return bar + _text(shown, left + 4, top + 17, size=10)
 
 
-def _axis(walks: list[Walk], top: float, scale: float) -> list[str]:
+def _axis(walks: list[Measurement], top: float, scale: float) -> list[str]:
     last = int(max(walk.seconds for walk in walks))
     parts = []
     for second in range(0, last + 1, 5 if last < 60 else 10):
@@ -92,7 +92,7 @@ def _axis(walks: list[Walk], top: float, scale: float) -> list[str]:
 
 def _legend() -> list[str]:
     parts, x = [], LEFT
-    named = ((STEPS[0], "steps"), (BUDGET, "no PodDisruptionBudget"), (TOLERANCE, "no failure is tolerated"))
+    named = ((STEPS[0], "steps"), (BUDGET, "no PodDisruptionBudget"), (TOLERANCE, "no fault tolerance"))
     for colour, words in named:
         parts.append(f'<rect x="{x}" y="8" width="12" height="12" fill="{colour}"/>')
         parts.append(_text(words, x + 17, 18))
@@ -108,7 +108,7 @@ def _text(words: str, x: float, y: float, *, size: int = 12, weight: str = "400"
 
 
 def write(result: Replacements) -> Path:
-    """Draw it into the documentation."""
+    """Write the picture to `docs/images`."""
     FILE.parent.mkdir(parents=True, exist_ok=True)
     FILE.write_text(draw(result))
     return FILE

@@ -1,9 +1,8 @@
-"""A fleet: many user clusters at once by one worker, as when a node dies that one member of each was on.
+"""Measures one worker that replaces a member of many user clusters at once, as after the loss of a node.
 
-The API server is the simulated one and every request is real HTTP; etcd is the model that the fault matrix uses
-(tests/support/faults), so that hundreds fit, and real where a size says so (`10real`). Worker, Temporal, API
-server, and this process, which plays every kubelet, share the machine: what is measured is a lower bound of what a
-worker does on its own cores.
+The API server is simulated, but every request is real HTTP. etcd is the model of the fault matrix, so that hundreds of
+clusters fit on one machine; a size such as `10real` uses real etcd. The worker shares the machine with Temporal, the
+API server and this process, which simulates the kubelets, so a worker with its own cores is faster.
 """
 
 from __future__ import annotations
@@ -40,53 +39,53 @@ QUEUE = "benchmarks"
 REAL = "real"
 SAMPLE = 10
 READY_WITHIN = 60.0
-LOOK_EVERY = 0.2
+POLL_SECONDS = 0.2
 
 
 class Fleet(Model):
-    """So many at once."""
+    """The measurements for one fleet size."""
 
     size: int
     etcd: str = "model"
     survey_seconds: float | None = None
-    """Of the survey that shows them, before any is replaced."""
+    """The duration of a survey that lists all failed members, before any is replaced."""
     outcomes: dict[str, int]
     wall_seconds: float
     seconds: Spread
-    """Of each replacement, from its start to its end."""
+    """The duration of each replacement."""
     worker_cpu_seconds: float
     other_cpu_seconds: float | None = None
-    """Of the rest of the machine: Temporal, the API server, the kubelets and etcd."""
+    """The CPU time of the rest of the machine: Temporal, the API server, the kubelets and etcd."""
     worker_idle_mib: float
     worker_peak_mib: float
     requests: int
     temporal_share: float
-    """Of a replacement's time, the median of some: what is in no activity (tasks, queues, the server)."""
+    """The share of a replacement's time outside activities (tasks, queues, the server); median of a sample."""
     without_budget: Spread
-    """Seconds from the deletion of the budget until the survivors are protected again, of some."""
+    """Seconds from the deletion of the PDB until the survivors are protected again, for a sample of the runs."""
 
 
 class Fleets(Model):
-    """One after the other, each in a room of its own."""
+    """The results for all sizes. Each size is measured on new servers."""
 
     machine: Machine
     settings: dict[str, float]
     fleets: list[Fleet]
 
 
-class Unwritten(RealCluster):
-    """One that only the worker asks."""
+class IdleCluster(RealCluster):
+    """A real etcd cluster whose only client is the worker."""
 
     def write(self) -> None:
-        """Nobody writes: it is the worker that is measured."""
+        """Write nothing: the benchmark measures the worker."""
 
 
 async def measure(sizes: list[str], settings: dict[str, float]) -> Fleets:
-    """Every size: `10`, or `10real` with real etcd; each is written down when it has ended."""
+    """Measure each size (`10`, or `10real` for real etcd), and save the results after each size."""
     here, found = machine(), []
-    for wish in sizes:
-        size, real = int(wish.removesuffix(REAL)), wish.endswith(REAL)
-        kind: type[Cluster] = Unwritten if real else ModelCluster
+    for requested in sizes:
+        size, real = int(requested.removesuffix(REAL)), requested.endswith(REAL)
+        kind: type[Cluster] = IdleCluster if real else ModelCluster
         with tempfile.TemporaryDirectory(prefix="bench-") as name:
             async with a_room(Path(name), Room[Cluster], kind) as (room, temporal):
                 fleet = await _fleet(size, room, temporal, Path(name), settings)
@@ -130,7 +129,7 @@ async def _replaced(
     assert pid is not None, made.last_words()  # noqa: S101
     async with asyncio.timeout(READY_WITHIN):
         while not await replacements.has_worker(client, QUEUE):  # noqa: ASYNC110 - the server is asked
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_SECONDS)
     survey_seconds = await _surveyed(client, len(names))
     idle, cpu, began = memory_mib(pid), cpu_seconds(pid), time.monotonic()
     busy_before = busy_seconds()
@@ -142,7 +141,7 @@ async def _replaced(
         if ending.outcome != Outcome.REPLACED:
             say(f"{ending.outcome}: {ending.reason}")
     seconds = await asyncio.gather(*(_seconds(run) for run in runs))
-    histories = [Told(await run.fetch_history()) for run in runs[:: max(1, len(runs) // SAMPLE)]]
+    histories = [HistoryTiming(await run.fetch_history()) for run in runs[:: max(1, len(runs) // SAMPLE)]]
     return Fleet(
         size=len(names),
         survey_seconds=survey_seconds,
@@ -154,13 +153,15 @@ async def _replaced(
         worker_idle_mib=round(idle, 1),
         worker_peak_mib=round(memory_mib(pid, "VmHWM"), 1),
         requests=sum(counted[name] for name in names),
-        temporal_share=spread(told.share_of_temporal for told in histories).median,
-        without_budget=spread([told.without_budget for told in histories if told.was_protected] or [0.0]),
+        temporal_share=spread(timing.share_of_temporal for timing in histories).median,
+        without_budget=spread(
+            [timing.without_budget for timing in histories if timing.was_protected] or [0.0]
+        ),
     )
 
 
 async def _surveyed(client: Client, size: int) -> float:
-    """How long it takes until somebody sees all that have failed."""
+    """Return the seconds that a survey takes to list all failed members."""
     began = time.monotonic()
     found: Survey = await client.execute_workflow(
         SurveyEtcd.run, SurveyRequest(failed=True), id="survey", task_queue=QUEUE
@@ -175,8 +176,8 @@ async def _seconds(run: replacements.Handle) -> float:
     return (ended - described.start_time).total_seconds()
 
 
-class Told:
-    """What a history tells of a replacement's time."""
+class HistoryTiming:
+    """The timing of a replacement, read from its Temporal history."""
 
     def __init__(self, history: WorkflowHistory) -> None:
         self._at = {event.event_id: event.event_time.ToNanoseconds() / 1e9 for event in history.events}
@@ -193,28 +194,28 @@ class Told:
 
     @property
     def share_of_temporal(self) -> float:
-        """What is in no activity, of the time from the first event to the last."""
+        """The share of the time from the first to the last event that is spent outside activities."""
         within = sum(self._at[end] - self._at[how.started_event_id] for end, how in self._ends)
         return float(1 - within / (max(self._at.values()) - min(self._at.values())))
 
     @property
     def was_protected(self) -> bool:
-        """Whether the replacement came so far."""
+        """Whether the replacement reached the step `protect_survivors`."""
         return "protect_survivors" in self._ended
 
     @property
     def without_budget(self) -> float:
-        """Seconds from the end of its deletion to the end of the step that puts the strict one there."""
+        """Seconds from the deletion of the PDB until the strict PDB is in place."""
         return float(self._ended["protect_survivors"] - self._ended["delete_pod_disruption_budget"])
 
     @property
     def _ended(self) -> dict[str, float]:
-        """When each activity has ended, for the first time."""
+        """The time at which each activity first completed."""
         return {self._names[how.scheduled_event_id]: self._at[end] for end, how in reversed(self._ends)}
 
 
 def _kubeconfig(directory: Path, room: Room[Cluster]) -> Path:
-    """The way to the proxy, which counts; it has the certificate."""
+    """Write a kubeconfig for the proxy that counts requests. The proxy has the client certificate."""
     file = directory / "kubeconfig"
     cluster = {"name": "room", "cluster": {"server": room.proxy.address("worker")}}
     context = {"name": "room", "context": {"cluster": "room", "user": "nobody"}}
@@ -243,7 +244,7 @@ def _line(fleet: Fleet) -> str:
 
 
 def run(sizes: list[str], qps: float, activities: int) -> None:
-    """Measure and write it down."""
+    """Run the benchmark and save the results."""
     settings = {"api_qps": qps, "max_concurrent_activities": activities, "janitor_interval_seconds": 0}
     gc.set_threshold(50_000)  # the kubelets leave more of the cores to the worker
     asyncio.run(measure(sizes, settings))

@@ -1,6 +1,6 @@
-"""The floor: nothing but etcd's own operations, in a loop, on the loopback, with TLS and a writer.
+"""The lower bound for a replacement: only etcd's own operations, repeated, with TLS and a client that writes.
 
-Three processes have an address of 127.0.0.0/8 each, so that all can use etcd's usual ports.
+Each of the three processes has its own address in 127.0.0.0/8, so that all can use etcd's usual ports.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from benchmarks.models import Span, Walk
+from benchmarks.models import Measurement, Span
 from lab.binaries import etcd_folder
 from lab.etcd_gateway import EtcdGateway
 from lab.fixture.names import CLIENT_PORT, PEER_PORT, REPLICAS
@@ -22,11 +22,11 @@ from lab.processes import Component
 from lab.workload import Workload
 
 READY_WITHIN = 60.0
-LOOK_EVERY = 0.05
-AS_LONG_AS = 20.0
-"""About what the product takes: the longest gap of twenty seconds is not compared with that of a fifth of one."""
+POLL_SECONDS = 0.05
+BASELINE_SECONDS = 20.0
+"""Seconds to keep repeating, about as long as a replacement: write gaps are comparable only over similar times."""
 CONNECTED = 6.0
-"""So long must peers have been connected before etcd takes a new member: its HealthInterval is no operation."""
+"""Seconds that peers must be connected before etcd accepts a new member (HealthInterval); not timed."""
 
 
 class Members:
@@ -42,7 +42,7 @@ class Members:
         self.gateway = EtcdGateway(self._pki, self.addresses.__getitem__)
 
     async def start(self, name: str, state: str) -> None:
-        """Start one, with its flag."""
+        """Start a member with this `--initial-cluster-state`."""
         own, pki = self.addresses[name], self._pki
         initial = ",".join(f"{n}=https://{a}:{PEER_PORT}" for n, a in self.addresses.items())
         flags = {
@@ -70,14 +70,14 @@ class Members:
         return self._directory / f"{name}.data"
 
     async def kill(self, name: str) -> None:
-        """End one."""
+        """Kill a member's process."""
         await self._processes[name].kill()
 
     async def until_healthy(self, name: str) -> None:
-        """Until it has a leader and is no learner."""
+        """Wait until the member has a leader and is a voter."""
         async with asyncio.timeout(READY_WITHIN):
-            while not await self.gateway.serves(name):  # noqa: ASYNC110 - only the member tells
-                await asyncio.sleep(LOOK_EVERY)
+            while not await self.gateway.serves(name):  # noqa: ASYNC110 - polls the member
+                await asyncio.sleep(POLL_SECONDS)
 
     async def ctl(self, name: str, *words: str) -> tuple[int, str]:
         """Run etcdctl against a member."""
@@ -96,7 +96,7 @@ class Members:
         return process.returncode or 0, output.decode()
 
     async def close(self) -> None:
-        """End everything."""
+        """Stop all members."""
         await self.gateway.close()
         for process in self._processes.values():
             await process.kill()
@@ -114,8 +114,8 @@ async def _members(folder: Path | None, directory: Path) -> AsyncIterator[Member
         await members.close()
 
 
-async def walk(folder: Path | None, directory: Path, failed: str, database_size: int) -> Walk:
-    """Kill a member, and replace it by etcd's own operations alone, again and again; only the first time is timed."""
+async def walk(folder: Path | None, directory: Path, failed: str, database_size: int) -> Measurement:
+    """Repeatedly kill a member and replace it with etcd's own operations. Only the first replacement is timed."""
     async with _members(folder, directory) as members:
         workload = Workload(members.gateway, REPLICAS)
         await workload.fill(database_size)
@@ -128,7 +128,7 @@ async def walk(folder: Path | None, directory: Path, failed: str, database_size:
         begin = time.time()
         steps = [span async for span in _operations(members, survivor, failed, begin)]
         seconds = round(time.time() - begin, 3)
-        while time.time() - begin < AS_LONG_AS:
+        while time.time() - begin < BASELINE_SECONDS:
             await workload.stop()
             await members.kill(failed)
             await members.until_healthy(survivor)
@@ -136,7 +136,7 @@ async def walk(folder: Path | None, directory: Path, failed: str, database_size:
             async for _ in _operations(members, survivor, failed, begin):
                 pass
         report = await workload.stop()
-    return Walk(
+    return Measurement(
         way="e",
         etcd=etcd,
         seconds=seconds,
@@ -149,7 +149,7 @@ async def walk(folder: Path | None, directory: Path, failed: str, database_size:
 
 
 async def _operations(members: Members, survivor: str, failed: str, begin: float) -> AsyncIterator[Span]:
-    """The operations, each with its time."""
+    """Replace the member, and yield the interval of each operation."""
     since = 0.0
 
     def span(name: str) -> Span:
@@ -161,12 +161,12 @@ async def _operations(members: Members, survivor: str, failed: str, begin: float
     rows = [[word.strip() for word in line.split(",")] for line in listed.splitlines()]
     removed, _ = await members.ctl(survivor, "member", "remove", next(r[0] for r in rows if r[2] == failed))
     if removed != 0:
-        raise RuntimeError(f"{survivor} does not remove {failed}")
+        raise RuntimeError(f"{survivor} failed to remove {failed}")
     yield span("list and remove")
     peer = f"--peer-urls=https://{members.addresses[failed]}:{PEER_PORT}"
     async with asyncio.timeout(READY_WITHIN):
-        while (await members.ctl(survivor, "member", "add", failed, peer))[0] != 0:  # noqa: ASYNC110 - it is asked
-            await asyncio.sleep(LOOK_EVERY)
+        while (await members.ctl(survivor, "member", "add", failed, peer))[0] != 0:  # noqa: ASYNC110 - polls etcd
+            await asyncio.sleep(POLL_SECONDS)
     yield span("add")
     await asyncio.to_thread(shutil.rmtree, members.data(failed))
     yield span("wipe")

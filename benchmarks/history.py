@@ -1,8 +1,8 @@
-"""The size of a replacement's history: it grows with what is done, never with how long anything takes.
+"""Measures the size of a replacement's history, which depends on the number of steps and not on their duration.
 
-The workflow is the product's, on a real server; its activities are those of the scripted cluster that tests/workflows
-plays with. A step that lasts an hour is one that heartbeats as often as an hour's: heartbeats are no events. A step
-that is tried again is one event still, which names the last failure.
+The real workflow runs on a real server, with the scripted activities of tests/workflows. A step of one hour is
+simulated by an hour's number of heartbeats. Heartbeats add no events, and neither do retries: the history only keeps
+the last failure of a step.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ QUEUE = "benchmarks"
 
 
 class Size(Model):
-    """Of one history."""
+    """The size of one history."""
 
     case: str
     bytes: int
@@ -47,14 +47,14 @@ class Size(Model):
 
 
 class Histories(Model):
-    """Several."""
+    """The history sizes of all cases."""
 
     machine: Machine
     sizes: list[Size]
 
 
 class Slow(Script):
-    """A script some of whose steps last, in heartbeats, or fail before they succeed."""
+    """Scripted activities of which some send many heartbeats, or fail before they succeed."""
 
     def __init__(self, lasts: dict[str, int], fails: dict[str, int]) -> None:
         super().__init__()
@@ -62,8 +62,8 @@ class Slow(Script):
         self.heartbeats = 0
 
     @activity.defn(dynamic=True)
-    async def play_slowly(self, arguments: Sequence[RawValue]) -> Any:
-        """Every activity."""
+    async def run_slowly(self, arguments: Sequence[RawValue]) -> Any:
+        """Run any activity, with the heartbeats and failures that are configured for it."""
         name = activity.info().activity_type
         for _ in range(self._lasts.get(name, 0)):
             activity.heartbeat(f"{name}: waiting")
@@ -88,7 +88,7 @@ CASES: dict[str, tuple[dict[str, int], dict[str, int]]] = {
 
 
 async def measure() -> Histories:
-    """Every case on one server."""
+    """Measure every case on one Temporal server."""
     here, found = machine(), []
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         async with running_temporal(Path(name)) as temporal:
@@ -102,7 +102,7 @@ async def measure() -> Histories:
 
 async def _size(client: Client, case: str, script: Slow) -> Size:
     common: dict[str, Any] = {
-        "activities": [script.play_slowly],
+        "activities": [script.run_slowly],
         "max_heartbeat_throttle_interval": THROTTLE,
     }
     async with (
@@ -124,5 +124,5 @@ async def _size(client: Client, case: str, script: Slow) -> Size:
 
 
 def run() -> None:
-    """Measure and write it down."""
+    """Run the benchmark and save the results."""
     say(f"written: {save('history', asyncio.run(measure()))}")

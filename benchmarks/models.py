@@ -1,4 +1,4 @@
-"""What is measured, as files in `benchmarks/results`: the tables and the picture are made of nothing else."""
+"""The format of the files in `benchmarks/results`, from which the tables and the picture are generated."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from pydantic import BaseModel, ConfigDict
 from lab.binaries import temporal_version
 
 RESULTS = Path(__file__).parent / "results"
+DIRTY = "-dirty"
 
 
 class Model(BaseModel):
-    """Results are read back by later versions: fields are only ever added."""
+    """Base class of stored results. Later versions read them, so fields are only ever added."""
 
     model_config = ConfigDict(frozen=True)
 
 
 class Spread(Model):
-    """Some runs of one thing."""
+    """The median and the range of a repeated measurement."""
 
     median: float
     minimum: float
@@ -34,7 +35,7 @@ class Spread(Model):
 
 
 def spread(values: Iterable[float]) -> Spread:
-    """Median, minimum and maximum, to the millisecond."""
+    """Return median, minimum and maximum, rounded to three decimals."""
     found = list(values)
     return Spread(
         median=round(statistics.median(found), 3),
@@ -45,7 +46,7 @@ def spread(values: Iterable[float]) -> Spread:
 
 
 class Machine(Model):
-    """Where it was measured, with what."""
+    """The hardware, the software versions and the time of a measurement."""
 
     processor: str
     cores: int
@@ -53,16 +54,16 @@ class Machine(Model):
     kernel: str
     python: str
     temporal: str
-    """The Python SDK and the package of the dev server."""
+    """The versions of the Python SDK and of the dev server."""
     measured_at: datetime
     load: float
-    """Of the last minute, before the first run: on a busy machine the figures are worth less."""
+    """The one-minute load average before the first run. Figures from a busy machine are less reliable."""
     commit: str = ""
-    """Of the code that was measured."""
+    """The commit that was measured."""
 
 
 def machine() -> Machine:
-    """This machine."""
+    """Describe this machine and checkout."""
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     return Machine(
         processor=_processor(),
@@ -73,13 +74,24 @@ def machine() -> Machine:
         temporal=f"temporalio {version('temporalio')}, Temporal CLI {temporal_version()}",
         measured_at=datetime.now(UTC),
         load=round(os.getloadavg()[0], 2),
-        commit=_commit(),
+        commit=current_commit(Path(__file__).parents[1]),
     )
 
 
-def _commit() -> str:
-    command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
-    return subprocess.run(command, cwd=RESULTS, capture_output=True, text=True, check=False).stdout.strip()
+def current_commit(checkout: Path) -> str:
+    """Return the checked-out commit, marked as dirty if tracked files have changed.
+
+    Changed results and documents do not count: each benchmark of `make bench` writes a result before the next starts.
+    """
+
+    def git(*arguments: str) -> str:
+        command = ["git", *arguments]
+        return subprocess.run(
+            command, cwd=checkout, capture_output=True, text=True, check=False
+        ).stdout.strip()
+
+    changed = git("diff", "--name-only", "HEAD", "--", ":!benchmarks/results", ":!docs", ":!*.md")
+    return git("rev-parse", "--short", "HEAD") + (DIRTY if changed else "")
 
 
 def _processor() -> str:
@@ -90,7 +102,7 @@ def _processor() -> str:
 
 
 class Span(Model):
-    """Something that lasted, in seconds since the way began."""
+    """A named interval, in seconds since the replacement began."""
 
     name: str
     begin: float
@@ -98,12 +110,12 @@ class Span(Model):
 
     @property
     def seconds(self) -> float:
-        """How long."""
+        """The duration."""
         return self.end - self.begin
 
 
-class Walk(Model):
-    """One replacement, one way."""
+class Measurement(Model):
+    """The measurements of one replacement. `way` is a key of `benchmarks.replacement.NAMES`."""
 
     way: str
     seconds: float
@@ -113,26 +125,26 @@ class Walk(Model):
     outcome: str = ""
     write_gap: float = 0.0
     failed_writes: int = 0
-    """Not acknowledged by a survivor: what the dead member refuses is no fault of the way."""
+    """Writes that a survivor did not acknowledge. Writes sent to the failed member are not counted."""
     lost_writes: int = 0
     restarts: int = 0
     without_budget: list[Span] = []
     without_tolerance: list[Span] = []
     never_tolerant: bool = False
-    """Three started voters were not reached while the way, and some seconds more, lasted."""
+    """The cluster did not regain three started voters during the replacement or shortly after it."""
     requests: int | None = None
     requests_by_verb: dict[str, int] = {}
     command_seconds: float | None = None
-    """While a command ran in a pod, and none of them was a probe of the failed member."""
+    """The time during which a command ran in a pod, excluding probes of the failed member."""
     history_bytes: int | None = None
     history_events: int | None = None
     activities: int | None = None
     waits: dict[str, float] = {}
-    """What nobody can shorten, each measured in this very run."""
+    """The unavoidable waits of this run, in seconds."""
 
 
 class Replacements(Model):
-    """The ways, interleaved."""
+    """The result of the replacement benchmark: its conditions, and every run of every way."""
 
     machine: Machine
     kubernetes: str
@@ -142,12 +154,12 @@ class Replacements(Model):
     pod_management: str
     database_size: int
     noop_seconds: list[float]
-    """One activity that does nothing, by the same Temporal server, once for each round."""
-    walks: list[Walk]
+    """The duration of an empty activity on the same Temporal server, measured after each run of replace-etcd."""
+    walks: list[Measurement]
 
 
 def save(name: str, result: Model) -> Path:
-    """Write a result."""
+    """Write a result to `benchmarks/results/NAME.json`."""
     RESULTS.mkdir(exist_ok=True)
     file = RESULTS / f"{name}.json"
     file.write_text(result.model_dump_json(indent=1) + "\n")

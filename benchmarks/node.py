@@ -1,7 +1,7 @@
-"""A node dies that one member of each of many user clusters was on: one start, one approval, every member back.
+"""Measures the replacement of many user clusters' members on one dead node, with one start and one approval.
 
-All etcds are real. Meanwhile the worker is killed, and one more member fails in a user cluster that still waits for its
-replacement: that one has lost its quorum, so it must be refused and left as it is, as must one that had lost it before.
+Every etcd is real. During the run the worker is killed, and a second member fails in a user cluster that is still
+queued. That cluster has lost its quorum and must be refused unchanged, like another that lost its quorum beforehand.
 """
 
 from __future__ import annotations
@@ -34,34 +34,34 @@ NODE, FAILED, SURVIVOR, ELSEWHERE = "node-2", "kube-etcd-1", "kube-etcd-0", "nod
 UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000", "--backend-batch-interval=1s")
 ONE_THREAD = ({"name": "GOMAXPROCS", "value": "1"},)
 CHEAP_PROBE = {"tcpSocket": {"port": METRICS_PORT}, "timeoutSeconds": 10}
-"""For hundreds of etcds on one machine: the vendor's probe has each write all its metrics every 3 s."""
+"""A cheaper probe for hundreds of etcds on one machine: the vendor's probe fetches all metrics every 3 s."""
 MADE_AT_ONCE = 10
 FEWEST = 8
-"""More than are replaced at once, and the two that lose their quorum."""
+"""More user clusters than are replaced at once, plus the two that lose their quorum."""
 WITHIN = 7200.0
-LOOK_EVERY = 0.5
+POLL_SECONDS = 0.5
 TASK_QUEUE = "replace-etcd"
 
 
 class DeadNode(Model):
-    """What became of its members."""
+    """The result of the dead-node benchmark."""
 
     machine: Machine
     kubernetes: str
     user_clusters: int
     counts: dict[str, int]
     wall_seconds: float
-    """From the approval until the last has ended."""
+    """Seconds from the approval until the last replacement has ended."""
     seconds: Spread
-    """Of each replacement."""
+    """The duration of each replacement."""
     lost_writes: int
     failed_before: int | None = None
-    """How many user clusters the API's page has as not healthy before the approval; `failed_after`, at the end."""
+    """User clusters that the API's page lists as not healthy before the approval; `failed_after` is at the end."""
     failed_after: int | None = None
 
 
 async def measure(user_clusters: int, options: LabOptions) -> DeadNode:
-    """Play it with so many."""
+    """Run the scenario with this many user clusters."""
     here = machine()
     shaped = options.model_copy(update={"shapes": ("soft-anti-affinity",), "on_disk": True})
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
@@ -71,7 +71,7 @@ async def measure(user_clusters: int, options: LabOptions) -> DeadNode:
 
 
 async def _made(scene: Scene, number: int) -> list[AnotherUserCluster]:
-    """So many more user clusters, and for each of all a disk that no claim has yet."""
+    """Create `number` more user clusters, and an unclaimed disk for every user cluster."""
     found = [AnotherUserCluster(scene.cluster, f"user-cluster-{each}") for each in range(2, number + 2)]
     at_once = asyncio.Semaphore(MADE_AT_ONCE)
 
@@ -94,15 +94,15 @@ async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machi
     await without_quorum.destroy(SURVIVOR, for_good=True)
     await scene.lab.start_traffic()
     await scene.lab.power_off(NODE)
-    while (await scene.lab.status()).nodes[NODE]:  # noqa: ASYNC110 - only the lab tells
-        await asyncio.sleep(LOOK_EVERY)
+    while (await scene.lab.status()).nodes[NODE]:  # noqa: ASYNC110 - polls the lab
+        await asyncio.sleep(POLL_SECONDS)
     run = await _started(scene)
     failed_before = await _failed_on_page(scene)
-    say(f"{NODE} is not Ready; {failed_before} have failed on the page; {run.id} waits for approval")
+    say(f"{NODE} is not Ready; the page lists {failed_before} as failed; {run.id} waits for approval")
     await run.execute_update("confirm_node_down", {"by": "benchmark", "reason": "it was turned off"})
     began = time.monotonic()
     await run.execute_update("approve", {"approver": "benchmark"})
-    victim = await _last_to_come(run, waiting_last)
+    victim = await _still_queued(run, waiting_last)
     await victim.destroy(SURVIVOR, for_good=True)
     say(f"{victim.namespace} has lost its quorum, too; now the worker is killed")
     await scene.worker.kill()
@@ -110,10 +110,12 @@ async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machi
     result = await _end_of(run)
     wall = time.monotonic() - began
     failed_after = await _failed_on_page(scene)
-    say(f"{result.reason}; {failed_after} have failed on the page")
+    say(f"{result.reason}; the page lists {failed_after} as failed")
     left = {each.user_cluster for each in result.replicas if each.outcome is not Outcome.REPLACED}
     if left != (wanted := {victim.namespace, without_quorum.namespace}):
-        raise RuntimeError(f"only {sorted(wanted)} had to be refused, but not replaced are: {sorted(left)}")
+        raise RuntimeError(
+            f"expected only {sorted(wanted)} to be refused, but these were not replaced: {sorted(left)}"
+        )
     report = await scene.judgement()
     for one in others:
         if one not in (victim, without_quorum):
@@ -140,7 +142,7 @@ async def _failed_on_page(scene: Scene) -> int:
             page = await apis.one().get("/etcd-clusters?failed=true", None, auth=reader)
     listed = re.search(r"(\d+) of \d+ etcd listed", page.text)
     if listed is None:
-        raise RuntimeError(f"no list, but {page.status_code}: {page.text}")
+        raise RuntimeError(f"the page of etcd clusters returned {page.status_code}: {page.text}")
     return int(listed[1])
 
 
@@ -156,10 +158,10 @@ async def _started(scene: Scene) -> WorkflowHandle[Any, FailedReplicasResult]:
     return run
 
 
-async def _last_to_come(
+async def _still_queued(
     run: WorkflowHandle[Any, FailedReplicasResult], others: list[AnotherUserCluster]
 ) -> AnotherUserCluster:
-    """One that still waits for its replacement once the first have ended, or all others have begun."""
+    """Return a user cluster that is still queued when the first replacements have ended, or all others have begun."""
     async with asyncio.timeout(WITHIN):
         while True:
             rows = [FailedReplica.model_validate(each) for each in await run.query("replicas")]
@@ -167,11 +169,11 @@ async def _last_to_come(
             left = [one for one in others if one.namespace in planned]
             if len(left) < 2 or any(row.outcome is Outcome.REPLACED for row in rows):
                 return left[-1]
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def _end_of(run: WorkflowHandle[Any, FailedReplicasResult]) -> FailedReplicasResult:
-    """Its result, which the error carries too: some were refused."""
+    """Return the workflow's result. If some replacements were refused, the result is a detail of the error."""
     try:
         async with asyncio.timeout(WITHIN):
             return await run.result()
@@ -186,7 +188,7 @@ def _seconds(row: FailedReplica) -> float:
 
 
 def run(user_clusters: int, options: LabOptions) -> None:
-    """Measure it, and write it down."""
+    """Run the benchmark and save the results."""
     if user_clusters < FEWEST:
         raise SystemExit(f"at least {FEWEST} user clusters are needed")
     result = asyncio.run(measure(user_clusters, options))

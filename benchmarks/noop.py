@@ -1,4 +1,4 @@
-"""Temporal's own floor: activities that do nothing, by the same server, on the same machine, in the same run."""
+"""Measures Temporal's overhead for one activity, by running empty activities on the benchmark's server."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ COUNT = 24
 
 @activity.defn
 async def nothing(_: dict[str, str]) -> dict[str, str]:
-    """Do nothing, with an order and a result as a step has them."""
+    """Do nothing, but take an input and return a result as a step does."""
     return {}
 
 
 @workflow.defn
 class NothingInARow:
-    """As many activities as are wished, one after the other."""
+    """A workflow that runs empty activities in sequence."""
 
     @workflow.run
     async def run(self, count: int) -> None:
-        """Run them."""
+        """Run `count` empty activities."""
         for _ in range(count):
             await workflow.execute_activity(
                 nothing, {"order": "x" * 2000}, start_to_close_timeout=timedelta(seconds=10)
@@ -33,7 +33,7 @@ class NothingInARow:
 
 
 async def seconds_of_one(client: Client, count: int = COUNT) -> float:
-    """What one activity costs, as one of many."""
+    """Return the average duration of an empty activity."""
     queue = f"nothing-{uuid.uuid4().hex[:8]}"
     async with Worker(client, task_queue=queue, workflows=[NothingInARow], activities=[nothing]):
         await client.execute_workflow(NothingInARow.run, 1, id=f"{queue}-first", task_queue=queue)

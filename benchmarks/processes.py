@@ -1,4 +1,4 @@
-"""What the kernel says of a process."""
+"""Reads memory use and CPU time from /proc."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ TICKS = os.sysconf("SC_CLK_TCK")
 
 
 def memory_mib(pid: int, line: str = "VmRSS") -> float:
-    """What a process holds in memory now, or (`VmHWM`) held at most."""
+    """Return the resident memory of a process, or with `VmHWM` its peak."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return int(next(text for text in lines if text.startswith(f"{line}:")).split()[1]) / 1024
 

@@ -1,4 +1,7 @@
-"""One replacement, five ways, and none, interleaved: so that what a machine does meanwhile meets all of them alike."""
+"""Compares five ways of replacing a member, and no replacement at all.
+
+The runs are interleaved, so that changes in the machine's load affect all ways alike.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from benchmarks import floor, ways
-from benchmarks.models import Replacements, Walk, machine, save
+from benchmarks.models import Measurement, Replacements, machine, save
 from benchmarks.say import say
 from benchmarks.ways import Case
 from lab.binaries import MissingBinary, control_plane_folder
@@ -18,31 +21,32 @@ from lab.options import LabOptions
 WAYS = "abcdef"
 MANY = 5
 NAMES = {
-    "a": "the runbook as it is written",
-    "b": "the same, and what it forgets",
-    "c": "this product",
-    "d": "this product, PDB kept, only the replica drained",
-    "e": "etcd's operations alone, in a loop",
-    "f": "nothing: the failed member is left alone",
+    "a": "runbook as written",
+    "b": "completed runbook",
+    "c": "replace-etcd",
+    "d": "replace-etcd, PDB kept",
+    "e": "etcd only",
+    "f": "no replacement",
 }
+"""The name of each way, by the letter that stands for it in `--ways` and in the stored results."""
 
 
 async def measure(
     runs: int, options: LabOptions, replica: str, fault: Fault, wanted: str = WAYS
 ) -> AsyncIterator[Replacements]:
-    """Walk each way so many times, and tell after each round what there is; the ways by hand need kubectl."""
+    """Run each way `runs` times, and yield the results so far after each round. The runbook needs kubectl."""
     found, noops, here = [], [], machine()
     if not _kubectl():
-        say("without kubectl (`make programs`) the ways by hand, a and b, are left out")
+        say("skipping the runbook by hand (ways a and b): kubectl is missing; run `make programs`")
         wanted = "".join(way for way in wanted if way not in "ab")
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         case = Case(options, replica, fault, Path(name))
         for number in range(runs):
-            for way in _turned(wanted if runs >= MANY else _short(wanted, number), number):
-                walked, noop = await _walk(case.of(f"{way}{number}"), way)
-                found.append(walked)
+            for way in _rotated(wanted if runs >= MANY else _short(wanted, number), number):
+                measured, noop = await _measure_way(case.of(f"{way}{number}"), way)
+                found.append(measured)
                 noops += [noop] if noop else []
-                say(f"{number + 1}/{runs} ({way}) {NAMES[way]}: {_line(walked)}")
+                say(f"{number + 1}/{runs} {NAMES[way]}: {_line(measured)}")
             yield Replacements(
                 machine=here,
                 kubernetes=next((walk.kubernetes for walk in found if walk.kubernetes), ""),
@@ -57,28 +61,28 @@ async def measure(
 
 
 def _short(wanted: str, number: int) -> str:
-    """Of few runs only the first has (a): it takes a minute, and nothing is compared with it."""
+    """In a short benchmark, run the runbook as written only once: it takes a minute and is not a baseline."""
     return wanted if number == 0 else wanted.replace("a", "") or wanted
 
 
-def _turned(wanted: str, number: int) -> str:
-    """Another way begins each round."""
+def _rotated(wanted: str, number: int) -> str:
+    """Rotate the ways, so that each round starts with a different way."""
     first = number % len(wanted)
     return wanted[first:] + wanted[:first]
 
 
-async def _walk(case: Case, way: str) -> tuple[Walk, float | None]:
+async def _measure_way(case: Case, way: str) -> tuple[Measurement, float | None]:
     if way == "e":
         options = case.options
         return await floor.walk(options.etcd, case.scratch, case.replica, options.database_size), None
     if way in "ab":
         return await ways.by_hand(case, complete=way == "b"), None
     if way == "f":
-        return await ways.by_nobody(case), None
+        return await ways.without_replacement(case), None
     return await ways.by_product(case, way)
 
 
-def _line(walk: Walk) -> str:
+def _line(walk: Measurement) -> str:
     words = [f"{walk.seconds:.1f} s", f"gap {walk.write_gap:.2f} s", f"{walk.restarts} restarts"]
     words += [f"{walk.requests} requests"] if walk.requests is not None else []
     return ", ".join([walk.outcome, *words])
@@ -92,7 +96,7 @@ def _kubectl() -> bool:
 
 
 def run(runs: int, options: LabOptions, *, replica: str, fault: Fault, wanted: str, name: str) -> None:
-    """Measure and write it down, after each round: hours of it are not lost with the last one."""
+    """Run the benchmark, and save the results after each round, so that a late failure does not lose them."""
 
     async def measured() -> None:
         async for found in measure(runs, options, replica, fault, wanted):

@@ -1,6 +1,6 @@
-"""What one replacement asks of the API server, step by step: counts, which no load of the machine changes.
+"""Counts the requests that each step of a replacement sends to the API server. The counts do not depend on load.
 
-The room of the fault matrix plays it (tests/support/faults), where the requests of each activity carry its name.
+The replacement runs on the harness of the fault matrix, where each request carries the name of its activity.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from tests.support.faults.user_cluster import FAILED
 QUEUE = "requests"
 LIMIT = "--command-timeout="
 WORKER = "worker"
-"""What it asks at its start belongs to no step."""
+"""Requests that the worker sends at its start belong to no step."""
 
 
 class Silent(ModelCluster):
-    """An etcd whose dead member costs whoever asks it the whole time limit, as a real one does."""
+    """A model of etcd in which a request to the failed member takes the whole time limit, as with real etcd."""
 
     async def ctl(self, name: str, arguments: Sequence[str]) -> Answer:
-        """Let the time pass."""
+        """Run an etcdctl command, and wait for its time limit if it addresses the failed member."""
         answer = await super().ctl(name, arguments)
         if answer.exit_code and not self.runs(FAILED) and any(f"//{FAILED}" in word for word in arguments):
             (limit,) = (word.removeprefix(LIMIT) for word in arguments if word.startswith(LIMIT))
@@ -40,32 +40,32 @@ class Silent(ModelCluster):
         return answer
 
 
-class Asked(Model):
-    """The requests of one step, each sort by its number: `exec etcdctl endpoint status`, `get pods`."""
+class StepRequests(Model):
+    """The number of requests of one step, by kind, such as `exec etcdctl endpoint status` or `get pods`."""
 
     step: str
     requests: dict[str, int]
 
     @property
     def total(self) -> int:
-        """All of them."""
+        """The number of all requests."""
         return sum(self.requests.values())
 
     @property
     def etcdctl(self) -> int:
-        """The commands that a member's pod runs for them."""
+        """The number of requests that run etcdctl in a pod."""
         return sum(number for what, number in self.requests.items() if what.startswith("exec etcdctl"))
 
 
 class Requests(Model):
-    """One replacement with the defaults."""
+    """The requests of one replacement with the default settings."""
 
     outcome: str
-    steps: list[Asked]
+    steps: list[StepRequests]
 
 
 def what(call: Call) -> str:
-    """A request by its sort."""
+    """Return the kind of a request."""
     if call.is_exec and command_of(call)[0] == "sh":
         return f"exec etcdctl with {len(command_of(call)) - 4} questions"
     if call.is_exec:
@@ -80,7 +80,7 @@ def what(call: Call) -> str:
 
 
 async def measure(settings: dict[str, object]) -> Requests:
-    """Replace one member, and count."""
+    """Replace one member, and count the requests."""
     found: dict[str, Counter[str]] = {}
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         async with a_room(Path(name), Room[Silent], Silent) as (room, temporal):
@@ -95,7 +95,7 @@ async def measure(settings: dict[str, object]) -> Requests:
                 ending = await replacements.ending(run)
             finally:
                 await process.stop(grace=5)
-    steps = [Asked(step=step, requests=dict(counted.most_common())) for step, counted in found.items()]
+    steps = [StepRequests(step=step, requests=dict(counted.most_common())) for step, counted in found.items()]
     return Requests(outcome=str(ending.outcome), steps=steps)
 
 
@@ -105,7 +105,7 @@ def _count(found: dict[str, Counter[str]], call: Call) -> None:
 
 
 def run() -> None:
-    """Count, say it, and write it down."""
+    """Count the requests, print the counts, and save them."""
     result = asyncio.run(measure({"failure_probe_seconds": 10}))
     for step in result.steps:
         said = ", ".join(f"{number} {sort}" for sort, number in step.requests.items())

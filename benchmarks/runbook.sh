@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The vendor's runbook (docs/runbook.md) by kubectl and etcdctl, typed by a person who never stops to think.
+# The vendor's runbook (docs/runbook.md) with kubectl and etcdctl, without any pause between the commands.
 #
 #   runbook.sh NAMESPACE REPLICA NODE SURVIVOR FOLDER [complete]
 #
-# As it is written; with `complete` also what it forgets: the `member add`, and every wait. Two liberties: a command
-# that is refused is typed again until it goes through, and `kubectl edit` gets an editor that needs no hands. Each
-# step is written to FOLDER/steps as it begins: the seconds of the clock, then its name.
+# With `complete`, it adds what the runbook omits: `member add` and the waits. It differs from typing in two ways: a
+# failed command is retried until it succeeds, and `kubectl edit` gets a scripted editor. At the start of each step, a
+# line with the Unix time and the step's name is appended to FOLDER/steps.
 set -u
 namespace=$1 replica=$2 node=$3 survivor=$4 folder=$5 complete=${6:-}
 ordinal=${replica##*-}
@@ -18,7 +18,7 @@ etcdctl() {
   user_cluster exec "$1" --container kube-etcd -- etcdctl --endpoints=https://127.0.0.1:2379 \
     --cacert=$certificates/etcdCA.crt --cert=$certificates/etcd.crt --key=$certificates/etcd.key "${@:2}"
 }
-again() { # until it goes through, or two minutes have passed
+again() { # retry until the command succeeds, for at most two minutes
   local until=$((SECONDS + 120))
   until "$@"; do
     ((SECONDS < until)) || return 1
@@ -30,7 +30,7 @@ edit_flag() {
     user_cluster edit statefulset kube-etcd
 }
 remove_member() {
-  local id # a survivor that does not answer lists nothing, which is no word of the failed member being gone
+  local id # an empty list from a survivor that does not respond does not prove that the failed member is gone
   id=$(set -o pipefail && etcdctl "$survivor" member list | awk -F', ' -v name="$replica" '$3 == name {print $1}') || return 1
   [ -z "$id" ] || etcdctl "$survivor" member remove "$id"
 }

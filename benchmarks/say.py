@@ -1,8 +1,8 @@
-"""The benchmarks' output: a line for each thing measured, at once."""
+"""Progress output of the benchmarks."""
 
 from __future__ import annotations
 
 
 def say(words: str) -> None:
-    """Say it."""
+    """Print a line without buffering."""
     print(words, flush=True)  # noqa: T201 - the program's output

@@ -26,22 +26,22 @@ from replace_etcd.cli.demo.worker import worker_process
 
 PACKAGES = ("replace_etcd", "replace_etcd.cli", "activities", "workflows", "worker", "lab.client")
 MODULES = {"activities": "activities.preflight", "workflows": "workflows.replace_etcd_replica"}
-RESTS = 5.0
-LOOK_EVERY = 0.02
+SETTLE_SECONDS = 5.0
+POLL_SECONDS = 0.02
 QUEUE = "benchmarks"
 
 
 class Startup(Model):
-    """Seconds, and MiB."""
+    """The result of the start-up benchmark."""
 
     machine: Machine
     help_seconds: Spread
     import_seconds: dict[str, Spread]
-    """A process that imports it, and all that it needs, less one that imports nothing."""
+    """The import time of each module with its dependencies, minus the start-up time of the interpreter."""
     first_poll_seconds: Spread
-    """From exec until Temporal knows of its poll; the Schedule is there already."""
+    """Seconds from exec until Temporal sees the worker's first poll; the Schedule exists already."""
     idle_mib: Spread
-    """Resident, some seconds later."""
+    """The worker's resident memory, some seconds after its first poll."""
 
 
 def _seconds(*words: str) -> float:
@@ -55,7 +55,7 @@ def _python(code: str) -> float:
 
 
 def _runs(count: int, measured: Callable[[], float]) -> Spread:
-    measured()  # what is read from the disk for the first time is not counted
+    measured()  # warms the disk cache, and is not counted
     return spread(measured() for _ in range(count))
 
 
@@ -91,9 +91,9 @@ async def _one(made: Component, client: Client) -> tuple[float, float]:
     try:
         async with asyncio.timeout(60):
             while not await _polls(client, pid):  # noqa: ASYNC110 - the server is asked
-                await asyncio.sleep(LOOK_EVERY)
+                await asyncio.sleep(POLL_SECONDS)
         seconds = time.monotonic() - began
-        await asyncio.sleep(RESTS)
+        await asyncio.sleep(SETTLE_SECONDS)
         return seconds, memory_mib(pid)
     finally:
         await made.stop(grace=10)
@@ -110,7 +110,7 @@ async def _polls(client: Client, pid: int) -> bool:
 
 
 def run(runs: int) -> None:
-    """Measure and write it down."""
+    """Run the benchmark and save the results."""
     here = machine()
     command = str(Path(sys.executable).with_name("replace-etcd"))
     helped = _runs(runs, lambda: _seconds(command, "--help"))

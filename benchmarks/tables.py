@@ -1,4 +1,4 @@
-"""The tables of docs/benchmarks.md, made of the files in `benchmarks/results` and of nothing else."""
+"""Generates the tables of docs/benchmarks.md and the README from the files in `benchmarks/results`."""
 
 from __future__ import annotations
 
@@ -8,60 +8,99 @@ from pathlib import Path
 
 from benchmarks.fleet import REAL, Fleets
 from benchmarks.history import Histories
-from benchmarks.models import RESULTS, Machine, Replacements, Span, Spread, Walk, spread
+from benchmarks.models import RESULTS, Machine, Measurement, Replacements, Span, Spread, spread
 from benchmarks.node import DeadNode
 from benchmarks.replacement import NAMES, WAYS
-from benchmarks.requests import Asked, Requests
+from benchmarks.requests import Requests, StepRequests
 from benchmarks.startup import Startup
 
 DOCUMENT = Path(__file__).parent.parent / "docs" / "benchmarks.md"
 Row = Sequence[str]
 LONG_SECONDS = 0.5
-"""Shorter steps have no row of their own."""
+"""Shorter steps share one row."""
+COMPARED = "bc"
+"""The ways in the headline figures: the completed runbook, and replace-etcd."""
+HEADLINE = ("total, s", "longest gap between acknowledged writes, s", "without PodDisruptionBudget, s")
+RESTARTS = "restarts of healthy members"
 
 
 def table(head: Row, rows: Sequence[Row]) -> str:
-    """Markdown."""
+    """Format a Markdown table."""
     lines = [f"| {' | '.join(cells)} |" for cells in (head, *rows)]
     return "\n".join([lines[0], "|" + "---|" * len(head), *lines[1:]])
 
 
 def replacement(result: Replacements) -> str:
-    """The ways side by side, their ratios, and where the product's time goes."""
-    ways = [way for way in WAYS if any(walk.way == way for walk in result.walks)]
-    of = {way: [walk for walk in result.walks if walk.way == way] for way in ways}
-    rows = [[name, *(_cell(of[way], figure) for way in ways)] for name, figure in FIGURES]
-    where = (
+    """Return the table that compares the ways of replacing a member, with the conditions of the measurement."""
+    by_way = {way: walks for way in WAYS if (walks := _of(result, way))}
+    rows = [[name, *(_cell(walks, figure) for walks in by_way.values())] for name, figure in FIGURES]
+    rows.append(["runs", *(str(len(walks)) for walks in by_way.values())])
+    conditions = (
         f"Kubernetes {result.kubernetes}, etcd {result.etcd}, {result.pod_management}, {result.replica} with"
-        f" {result.fault}, database of {result.database_size / 10**6:.0f} MB; {_counts(of)}, interleaved:"
-        " median (minimum-maximum)."
+        f" {result.fault}, database of {result.database_size / 10**6:.0f} MB. The runs are interleaved;"
+        " each cell is the median (minimum-maximum)."
     )
-    names = "\n".join(f"- ({way}) {NAMES[way]}" for way in ways)
-    parts = [_place(result.machine), where, names, table(["", *(f"({way})" for way in ways)], rows)]
-    if "c" in of:
-        parts += [goals(result, of), waits(result, of["c"])]
-    return "\n\n".join(parts)
+    return "\n\n".join(
+        [table(["", *(NAMES[way] for way in by_way)], rows), conditions, _place(result.machine)]
+    )
 
 
-def _counts(of: dict[str, list[Walk]]) -> str:
-    """How many runs: of all alike, or of each."""
-    if len({len(walks) for walks in of.values()}) == 1:
-        runs = len(next(iter(of.values())))
-        return f"{runs} run{'' if runs == 1 else 's'} of each"
-    return "runs: " + ", ".join(f"({way}) {len(walks)}" for way, walks in of.items())
+def summary(result: Replacements) -> str:
+    """Return the headline figures: the completed runbook beside replace-etcd."""
+    figures = dict(FIGURES)
+    rows = [
+        [name, *(_median(result, way, figures[name]) for way in COMPARED)] for name in (*HEADLINE, RESTARTS)
+    ]
+    head = ["", "by hand, with the omitted steps", NAMES["c"]]
+    machine = result.machine
+    source = f"Median of {len(_of(result, 'c'))} runs on {machine.cores} cores, at commit `{machine.commit}`."
+    return "\n\n".join([table(head, rows), source])
+
+
+def other_cases(results: dict[str, Replacements]) -> str:
+    """Return the headline figures of each result that has both the completed runbook and replace-etcd."""
+    figures = dict(FIGURES)
+    rows = [
+        [
+            f"`{name}`",
+            NAMES[way],
+            *(_median(result, way, figures[figure]) for figure in HEADLINE),
+            str(len(_of(result, way))),
+            f"`{result.machine.commit}`",
+        ]
+        for name, result in results.items()
+        if all(_of(result, way) for way in COMPARED)
+        for way in COMPARED
+    ]
+    return table(["case", "replaced by", *HEADLINE, "runs", "commit"], rows)
+
+
+def real_histories(results: dict[str, Replacements]) -> str:
+    """Return the size of a real replacement's history, without and with compression."""
+    rows = [
+        [label, f"{statistics.median(sizes) / 1000:.0f}", f"`{results[name].machine.commit}`"]
+        for name, label in (("replacement", "default"), ("replacement-compressed", "compressed"))
+        if name in results
+        if (sizes := [walk.history_bytes for walk in _of(results[name], "c") if walk.history_bytes])
+    ]
+    return table(["history of a real replacement", "kB", "commit"], rows)
+
+
+def _of(result: Replacements, way: str) -> list[Measurement]:
+    return [walk for walk in result.walks if walk.way == way]
 
 
 def _total(spans: Sequence[Span]) -> float:
     return sum(span.seconds for span in spans)
 
 
-FIGURES: tuple[tuple[str, Callable[[Walk], float | None]], ...] = (
+FIGURES: tuple[tuple[str, Callable[[Measurement], float | None]], ...] = (
     ("total, s", lambda walk: walk.seconds),
     ("longest gap between acknowledged writes, s", lambda walk: walk.write_gap),
     ("writes that a survivor did not acknowledge", lambda walk: walk.failed_writes),
     ("acknowledged writes lost", lambda walk: walk.lost_writes),
     ("restarts of healthy members", lambda walk: walk.restarts),
-    ("without PDB, s", lambda walk: None if walk.way == "e" else _total(walk.without_budget)),
+    ("without PodDisruptionBudget, s", lambda walk: None if walk.way == "e" else _total(walk.without_budget)),
     (
         "without fault tolerance, s",
         lambda walk: float("inf") if walk.never_tolerant else _total(walk.without_tolerance),
@@ -69,17 +108,17 @@ FIGURES: tuple[tuple[str, Callable[[Walk], float | None]], ...] = (
 )
 
 
-def _cell(walks: Sequence[Walk], figure: Callable[[Walk], float | None]) -> str:
+def _cell(walks: Sequence[Measurement], figure: Callable[[Measurement], float | None]) -> str:
     values = [value for value in map(figure, walks) if value is not None]
     if not values:
         return "-"
     if any(value == float("inf") for value in values):
-        return f"never ended in {values.count(float('inf'))} of {len(values)}"
+        return f"never regained in {values.count(float('inf'))} of {len(values)}"
     return shown(spread(values))
 
 
 def shown(found: Spread) -> str:
-    """Median, and the range where there is one."""
+    """Format the median, followed by the range if the values differ."""
     if found.minimum == found.maximum:
         return _number(found.median)
     return f"{_number(found.median)} ({_number(found.minimum)}-{_number(found.maximum)})"
@@ -91,12 +130,12 @@ def _number(value: float) -> str:
     return f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
 
-def _median(walks: Sequence[Walk], figure: Callable[[Walk], float]) -> float:
-    return statistics.median(figure(walk) for walk in walks)
+def _median(result: Replacements, way: str, figure: Callable[[Measurement], float | None]) -> str:
+    return _number(spread(value for value in map(figure, _of(result, way)) if value is not None).median)
 
 
-def unavoidable(result: Replacements, walk: Walk) -> dict[str, float]:
-    """What this walk had to wait for: the world, the probes that the contract asks for, and Temporal's floor."""
+def unavoidable(result: Replacements, walk: Measurement) -> dict[str, float]:
+    """Return the waits that this run could not avoid: for Kubernetes and etcd, required probes, and Temporal."""
     noop = statistics.median(result.noop_seconds)
     floor = noop * (walk.activities or 0)
     probes = sum(step.seconds for step in walk.steps if step.name == "watch_failed_member")
@@ -107,59 +146,22 @@ def unavoidable(result: Replacements, walk: Walk) -> dict[str, float]:
     }
 
 
-def _execs(walk: Walk) -> int:
-    return sum(number for what, number in walk.requests_by_verb.items() if what.startswith("exec"))
-
-
-def goals(result: Replacements, of: dict[str, list[Walk]]) -> str:
-    """What was aimed at, and what came out."""
-    c = of["c"]
-    waited = _median(c, lambda walk: sum(unavoidable(result, walk).values()))
-    total = _median(c, lambda walk: walk.seconds)
-    rows: list[Row] = []
-
-    def row(what: str, at_most: float, value: float) -> None:
-        rows.append([what, f"{at_most:g}", f"{value:.2f}", "yes" if value <= at_most else "**no**"])
-
-    if "b" in of:
-        row("(c) / (b), total", 0.3, total / _median(of["b"], lambda walk: walk.seconds))
-        without = _median(of["b"], lambda walk: _total(walk.without_budget))
-        row(
-            "(c) / (b), without PDB",
-            0.1,
-            _median(c, lambda walk: _total(walk.without_budget)) / without if without else 0.0,
-        )
-    row("(c) / its own unavoidable waits", 1.2, total / waited)
-    if "e" in of:
-        gap = _median(of["e"], lambda walk: walk.write_gap)
-        row("(c) / (e), longest write gap", 1.2, _median(c, lambda walk: walk.write_gap) / gap)
-    if sizes := [walk.history_bytes for walk in c if walk.history_bytes]:
-        row("(c), history, kB", 100, statistics.median(sizes) / 1000)
-    if counted := [walk for walk in c if walk.requests]:
-        row("(c), requests to the API server", 150, _median(counted, lambda walk: walk.requests or 0))
-        row("(c), of them commands in pods", 40, _median(counted, _execs))
-    row("(c), restarts of healthy members", 0, max(walk.restarts for walk in c))
-    if "d" in of:
-        row("(d), seconds without PDB", 0, max(_total(walk.without_budget) for walk in of["d"]))
-    return table(["goal", "at most", "measured", "met"], rows)
-
-
-def waits(result: Replacements, walks: Sequence[Walk]) -> str:
-    """The unavoidable waits of (c), each measured."""
+def waits(result: Replacements, walks: Sequence[Measurement]) -> str:
+    """Return the table of replace-etcd's unavoidable waits."""
     found: dict[str, list[float]] = {}
     for walk in walks:
         for name, seconds in unavoidable(result, walk).items():
             found.setdefault(name, []).append(seconds)
     rows = [[name, shown(spread(seconds))] for name, seconds in found.items()]
     total = spread(sum(unavoidable(result, walk).values()) for walk in walks)
-    rows.append(["together", shown(total)])
+    rows.append(["total", shown(total)])
     if commands := [walk.command_seconds for walk in walks if walk.command_seconds]:
-        rows.append(["not counted: other commands in pods", shown(spread(commands))])
-    return table(["(c) has to wait for", "s"], rows)
+        rows.append(["not in the total: other commands in pods", shown(spread(commands))])
+    return table(["replace-etcd has to wait for", "s"], rows)
 
 
-def steps(result: Requests, walks: Sequence[Walk]) -> str:
-    """The long steps in their order, and the others in one row: median time in (c), and requests."""
+def steps(result: Requests, walks: Sequence[Measurement]) -> str:
+    """Return the median time and the requests of each long step, and of all shorter steps together."""
     seconds: dict[str, list[float]] = {}
     for step in (step for walk in walks if walk.way == "c" for step in walk.steps):
         seconds.setdefault(step.name, []).append(step.seconds)
@@ -167,17 +169,17 @@ def steps(result: Requests, walks: Sequence[Walk]) -> str:
     long = [one for one in result.steps if medians.get(one.step, 0) >= LONG_SECONDS]
     short = [one for one in result.steps if one not in long]
 
-    def row(name: str, asked: Sequence[Asked]) -> Row:
+    def row(name: str, asked: Sequence[StepRequests]) -> Row:
         time = _number(sum(medians.get(one.step, 0) for one in asked))
         return [name, time, str(sum(one.total for one in asked)), str(sum(one.etcdctl for one in asked))]
 
     rows = [row(f"`{one.step}`", [one]) for one in long]
-    rows += [row(f"{len(short)} shorter ones", short), row("together", result.steps)]
-    return table(["step", "s", "requests", "of them `etcdctl`"], rows)
+    rows += [row(f"{len(short)} shorter steps", short), row("total", result.steps)]
+    return table(["step", "s", "requests", "of which `etcdctl`"], rows)
 
 
 def fleet(result: Fleets, known: Machine) -> str:
-    """The sizes, a row each."""
+    """Return a table with one row for each fleet size."""
     rows = [
         [
             f"{one.size}, real etcd" if one.etcd == REAL else str(one.size),
@@ -198,60 +200,64 @@ def fleet(result: Fleets, known: Machine) -> str:
         for one in result.fleets
     ]
     head = (
-        *(
-            "at once",
-            "survey, s",
-            "ended",
-            "wall, s",
-            "a minute",
-            "each, s",
-            "slowest / median",
-            "worker CPU each, s",
-            "other CPU each, s",
-        ),
-        *("peak, MiB", "MiB each", "requests each", "Temporal's share", "without PDB, s"),
+        "user clusters",
+        "survey, s",
+        "outcomes",
+        "total, s",
+        "replacements a minute",
+        "each replacement, s",
+        "slowest / median",
+        "worker CPU for each, s",
+        "other CPU for each, s",
+        "worker's peak, MiB",
+        "MiB for each",
+        "requests for each",
+        "time outside activities",
+        "without PDB, s",
     )
     settings = ", ".join(f"{name} {value:g}" for name, value in result.settings.items())
-    return "\n\n".join([_place(result.machine, known), f"Settings: {settings}.", table(head, rows)])
+    return "\n\n".join([table(head, rows), f"Settings: {settings}.", _place(result.machine, known)])
 
 
 def node(result: DeadNode, known: Machine) -> str:
-    """What became of the members of a dead node."""
+    """Return the table of the dead-node benchmark."""
     ended = ", ".join(f"{count} {state}" for state, count in result.counts.items())
     rows = [
         ["user clusters", str(result.user_clusters)],
-        ["ended", ended],
-        ["from the approval until the last has ended, s", f"{result.wall_seconds:.0f}"],
+        ["outcomes", ended],
+        ["from the approval until the last replacement has ended, s", f"{result.wall_seconds:.0f}"],
         ["each replacement, s", shown(result.seconds)],
         ["acknowledged writes lost", str(result.lost_writes)],
     ]
     if result.failed_before is not None:
         listed = f"{result.failed_before}, {result.failed_after}"
         rows.append(["not healthy on the page `/etcd-clusters?failed=true`, before and after", listed])
-    return "\n\n".join([_place(result.machine, known), table(["", ""], rows)])
+    return "\n\n".join([table(["", "result"], rows), _place(result.machine, known)])
 
 
 def history(result: Histories) -> str:
-    """The cases, a row each."""
+    """Return a table with the history size of each scripted case."""
     rows = [[one.case, str(one.bytes), str(one.events), str(one.heartbeats)] for one in result.sizes]
     measured = f"Measured at commit `{result.machine.commit}`."
-    return "\n\n".join([measured, table(["", "bytes", "events", "heartbeats"], rows)])
+    return "\n\n".join([table(["scripted steps", "bytes", "events", "heartbeats"], rows), measured])
 
 
 def startup(result: Startup, known: Machine) -> str:
-    """One row for each figure but the imports, which the file has."""
+    """Return the table of start-up times and memory. Import times are only in the results file."""
     rows = [
         ["`replace-etcd --help`, s", shown(result.help_seconds)],
         ["worker, from exec to its first poll, s", shown(result.first_poll_seconds)],
         ["idle worker, resident, MiB", shown(result.idle_mib)],
     ]
-    return "\n\n".join([_place(result.machine, known), table(["", f"{result.help_seconds.runs} runs"], rows)])
+    return "\n\n".join([table(["", f"{result.help_seconds.runs} runs"], rows), _place(result.machine, known)])
 
 
 def _place(found: Machine, known: Machine | None = None) -> str:
-    """Where and when it was measured; the hardware only if it is not that of the known machine."""
+    """Describe when and where a result was measured. The hardware is omitted if it equals that of `known`."""
     commit = f", commit `{found.commit}`" if found.commit else ""
-    when = f"{found.measured_at:%Y-%m-%d %H:%M} UTC{commit}, load {found.load:g} before."
+    when = (
+        f"{found.measured_at:%Y-%m-%d %H:%M} UTC{commit}, load average {found.load:g} before the first run."
+    )
     return when if known and _hardware(known) == _hardware(found) else f"{_hardware(found)}; {when}"
 
 
@@ -263,14 +269,21 @@ def _hardware(found: Machine) -> str:
 
 
 def blocks() -> dict[str, str]:
-    """Every table for which there are results, by the name of their file."""
+    """Return every generated table, by the name of its marker in the documents."""
     found: dict[str, str] = {}
-    main = Replacements.model_validate_json((RESULTS / "replacement.json").read_text())
+    cases = {
+        file.stem: Replacements.model_validate_json(file.read_text())
+        for file in sorted(RESULTS.glob("replacement*.json"))
+    }
+    main = cases["replacement"]
+    found["summary"] = summary(main)
+    found["replacement"] = replacement(main)
+    found["waits"] = waits(main, _of(main, "c"))
+    found["other-cases"] = other_cases({name: case for name, case in cases.items() if case is not main})
+    found["real-histories"] = real_histories(cases)
     for file in sorted(RESULTS.glob("*.json")):
         text = file.read_text()
         match file.stem.partition("-")[0]:
-            case "replacement":
-                found[file.stem] = replacement(Replacements.model_validate_json(text))
             case "fleet":
                 found[file.stem] = fleet(Fleets.model_validate_json(text), main.machine)
             case "node":
@@ -285,15 +298,9 @@ def blocks() -> dict[str, str]:
 
 
 def fill(document: str, made: dict[str, str]) -> str:
-    """Put each table between its marks: `<!-- NAME -->` and `<!-- end -->`."""
+    """Insert each table between its markers, `<!-- NAME -->` and `<!-- end -->`."""
     for name, text in made.items():
         before, begin, rest = document.partition(f"<!-- {name} -->\n")
         if begin:
             document = f"{before}{begin}{text}\n{rest[rest.index('<!-- end -->') :]}"
     return document
-
-
-def write() -> Path:
-    """Fill the document."""
-    DOCUMENT.write_text(fill(DOCUMENT.read_text(), blocks()))
-    return DOCUMENT

@@ -1,4 +1,4 @@
-"""The ways to replace a member: each is walked once on a lab of its own, with a writer that never stops."""
+"""The ways of replacing a member. Each run gets a new lab, with a client that writes continuously."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from typing import Any
 from rich.console import Console
 
 from benchmarks import audit, windows
-from benchmarks.floor import AS_LONG_AS
-from benchmarks.models import Span, Walk
+from benchmarks.floor import BASELINE_SECONDS
+from benchmarks.models import Measurement, Span
 from benchmarks.noop import seconds_of_one
 from benchmarks.witness import Witness
 from lab.binaries import control_plane_folder
@@ -34,18 +34,18 @@ TASK_QUEUE = "benchmarks"
 BY_HAND, PRODUCT = "kubectl", "replace-etcd"
 FAILURE_IS_SEEN_WITHIN = 30.0
 FAILED_FOR = 30.0
-"""So old is the failure when a way begins: somebody has to be told of it first."""
-RESTS = 5.0
-"""After the end one looks for so long whether three voters come back all the same."""
-LOOK_EVERY = 0.1
+"""The age of the failure, in seconds, when a replacement begins: a person has to be alerted first."""
+SETTLE_SECONDS = 5.0
+"""How many seconds to keep waiting for three voters after the replacement has ended."""
+POLL_SECONDS = 0.1
 PROBING = ("preflight", "evict_failed_pod")
-"""Steps before the eviction that ask the failed member once more; the step that watches it is a wait as a whole."""
+"""Steps that probe the failed member before the eviction. `watch_failed_member` counts as a wait in full."""
 MODES: dict[str, dict[str, Any]] = {"c": {}, "d": {"pod_disruption_budget": "keep", "drain": "replica"}}
 
 
 @dataclass(frozen=True)
 class Case:
-    """What all ways have in common."""
+    """The conditions that all ways share."""
 
     options: LabOptions
     replica: str
@@ -54,12 +54,12 @@ class Case:
 
     @property
     def audit_log(self) -> Path:
-        """Where the API server of this walk writes."""
+        """The audit log of this run's API server."""
         assert self.options.audit_log is not None  # noqa: S101 - `of` names one
         return self.options.audit_log
 
     def of(self, name: str) -> Case:
-        """The same with a folder of its own."""
+        """Return a copy with its own scratch directory."""
         scratch = self.scratch / name
         scratch.mkdir()
         options = self.options.model_copy(update={"audit_log": scratch / "audit.log"})
@@ -68,7 +68,7 @@ class Case:
 
 @dataclass
 class Done:
-    """How a way ended, as far as itself knows."""
+    """The outcome and the steps that the script or the workflow itself reports."""
 
     outcome: str
     steps: list[tuple[str, float, float]]
@@ -77,36 +77,36 @@ class Done:
     activities: int | None = None
 
 
-async def by_hand(case: Case, *, complete: bool) -> Walk:
-    """The runbook, by kubectl."""
+async def by_hand(case: Case, *, complete: bool) -> Measurement:
+    """Measure the runbook, carried out with kubectl."""
     async with running_lab(case.options, case.scratch / "lab") as lab:
 
         async def walk() -> Done:
             return await _script(case, lab, complete=complete)
 
-        return await _watched("b" if complete else "a", case, lab, BY_HAND, walk)
+        return await _measure("b" if complete else "a", case, lab, BY_HAND, walk)
 
 
-async def by_product(case: Case, way: str) -> tuple[Walk, float]:
-    """This product; and what an activity that does nothing costs on the same server."""
+async def by_product(case: Case, way: str) -> tuple[Measurement, float]:
+    """Measure replace-etcd, and the duration of an empty activity on the same Temporal server."""
     async with _running(case) as system:
 
         async def walk() -> Done:
             return await _workflow(case, system, MODES[way])
 
-        walked = await _watched(way, case, system.lab, PRODUCT, walk)
-        return walked, await seconds_of_one(system.client)
+        measured = await _measure(way, case, system.lab, PRODUCT, walk)
+        return measured, await seconds_of_one(system.client)
 
 
-async def by_nobody(case: Case) -> Walk:
-    """The failed member is left alone for as long as a replacement takes: what the machine itself does to writers."""
+async def without_replacement(case: Case) -> Measurement:
+    """Measure the baseline: the failed member is left alone for about as long as a replacement takes."""
     async with _running(case) as system:
 
         async def walk() -> Done:
-            await asyncio.sleep(AS_LONG_AS)
+            await asyncio.sleep(BASELINE_SECONDS)
             return Done("left alone", [])
 
-        return await _watched("f", case, system.lab, PRODUCT, walk)
+        return await _measure("f", case, system.lab, PRODUCT, walk)
 
 
 @asynccontextmanager
@@ -117,10 +117,10 @@ async def _running(case: Case) -> AsyncIterator[DemoSystem]:
         yield system
 
 
-async def _watched(
+async def _measure(
     way: str, case: Case, lab: LabClient, agent: str, walk: Callable[[], Awaitable[Done]]
-) -> Walk:
-    """Break the member, write, walk, and put together what was seen."""
+) -> Measurement:
+    """Destroy the member, start writing, run the replacement, and collect the measurements."""
     failed_id = next(member.id for member in await lab.members() if member.name == case.replica)
     await lab.destroy(case.replica, case.fault)
     failed = time.monotonic()
@@ -131,7 +131,7 @@ async def _watched(
         begin = time.time()
         done = await walk()
         end = time.time()
-        whole = await _rest(witness, failed_id, begin)
+        whole = await _wait_for_voters(witness, failed_id, begin)
     await lab.stop_traffic()
     report, seen = await lab.report(), witness.seen
     asked = audit.requests(case.audit_log, agent, begin, end)
@@ -145,7 +145,7 @@ async def _watched(
                 asked, case.replica, first, last
             )
     probing = audit.silent_probes(asked, case.replica, begin, end)
-    return Walk(
+    return Measurement(
         way=way,
         seconds=round(end - begin, 3),
         kubernetes=report.kubernetes,
@@ -170,24 +170,24 @@ async def _watched(
 
 
 async def _until_failure_is_seen(lab: LabClient, replica: str) -> None:
-    """Until the others have a leader, and the API shows that the pod is not Ready."""
+    """Wait until the survivors have a leader and the failed pod is not Ready."""
     async with asyncio.timeout(FAILURE_IS_SEEN_WITHIN):
         while True:
             status = await lab.status()
             ready = {pod.name for pod in status.pods if pod.ready}
             if status.leader not in (None, replica) and replica not in ready:
                 return
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_SECONDS)
 
 
-async def _rest(witness: Witness, failed_id: str, begin: float) -> float:
-    """Wait until three voters are started, or for some seconds; returns when one stopped looking."""
-    until = time.time() + RESTS
+async def _wait_for_voters(witness: Witness, failed_id: str, begin: float) -> float:
+    """Wait some seconds at most for three started voters, and return the time at which the wait ended."""
+    until = time.time() + SETTLE_SECONDS
     while time.time() < until:
         spans, never = windows.without_tolerance(witness.seen.members, failed_id, begin, time.time())
         if spans and not never:
             break
-        await asyncio.sleep(LOOK_EVERY)
+        await asyncio.sleep(POLL_SECONDS)
     return time.time()
 
 
@@ -211,11 +211,11 @@ async def _script(case: Case, lab: LabClient, *, complete: bool) -> Done:
         finally:
             if process.returncode is None:
                 process.kill()
-    return Done("done" if code == 0 else f"exit code {code}", _typed(case.scratch / "steps"))
+    return Done("done" if code == 0 else f"exit code {code}", _script_steps(case.scratch / "steps"))
 
 
-def _typed(file: Path) -> list[tuple[str, float, float]]:
-    """Each step lasts until the next one begins; the last line says when everything was done."""
+def _script_steps(file: Path) -> list[tuple[str, float, float]]:
+    """Read the script's steps. Each lasts until the next begins; the last line has the time of the end."""
     lines = [line.split(" ", 1) for line in file.read_text().splitlines()]
     begun = [(name, float(moment)) for moment, name in lines]
     return [(name, at, begun[number + 1][1]) for number, (name, at) in enumerate(begun[:-1])]

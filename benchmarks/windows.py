@@ -1,4 +1,4 @@
-"""What was seen, turned into windows and waits; pure, on the clock of the witness (tests/unit/benchmarks/test_benchmarks.py)."""
+"""Pure functions that turn the observations of `Witness` into intervals at risk and unavoidable waits."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ VOTERS = 3
 
 
 def without_budget(changes: Sequence[tuple[float, bool]], begin: float, end: float) -> list[Span]:
-    """When the budget was not there."""
+    """Return the intervals in which the PodDisruptionBudget did not exist."""
     spans, since = [], None
     for moment, present in changes:
         if not present and since is None:
@@ -28,7 +28,7 @@ def without_budget(changes: Sequence[tuple[float, bool]], begin: float, end: flo
 def without_tolerance(
     lists: Sequence[tuple[float, list[Member]]], failed_id: str, begin: float, end: float
 ) -> tuple[list[Span], bool]:
-    """From the removal until three started voters; and whether that never came, as where nothing was removed."""
+    """Return the interval from the removal until three voters have started, and whether they never did."""
     removed = next((at for at, members in lists if failed_id not in {m.id for m in members}), None)
     if removed is None:
         return [], True
@@ -46,7 +46,7 @@ def _span(name: str, first: float, last: float, begin: float) -> Span:
 
 
 def waits(seen: Seen, replica: str, utility: str, node: str) -> dict[str, float]:
-    """How long the world took, by what it was waited for: the same whoever waits."""
+    """Return how long Kubernetes and etcd took for each operation that any replacement has to wait for."""
     failed, *successors = seen.lives_of(replica)
     (mount,) = seen.lives_of(utility)[:1] or [Life(utility, "")]
     found = {
@@ -66,7 +66,7 @@ def waits(seen: Seen, replica: str, utility: str, node: str) -> dict[str, float]
 
 
 def _drained(seen: Seen, node: str, others: set[str]) -> float:
-    """From the first of the node's other pods that is told to end, to the end of the last."""
+    """Return the seconds from the first eviction of another pod on the node until the last such pod is gone."""
     ends = [
         (life.ending, life.gone)
         for life in seen.lives.values()
@@ -76,7 +76,7 @@ def _drained(seen: Seen, node: str, others: set[str]) -> float:
 
 
 def _became_voter(seen: Seen) -> float | None:
-    """When the list had three started voters again, after it had fewer members or a learner."""
+    """Return when the member list had three started voters again, after having fewer members or a learner."""
     fewer = False
     for moment, members in seen.members:
         if _voters(members) < VOTERS:

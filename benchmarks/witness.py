@@ -1,6 +1,6 @@
-"""Watches a lab from outside while a way is walked: pods, the budget, the members, each with the time of the clock.
+"""Observes a lab during a replacement, and timestamps each change of the pods, the PDB and the member list.
 
-It asks the API server under a name of its own, which is not counted, and etcd by the lab's control socket.
+Its requests to the API server have their own user agent and are not counted. It reads etcd through the lab's socket.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from lab.models import Member
 from lab.nodes.tasks import cancelled
 from lab.observe import is_ready
 
-LOOK_EVERY = 0.25
+POLL_SECONDS = 0.25
 ALL_NAMESPACES = ""
 
 
 @dataclass
 class Life:
-    """One pod's life as the API shows it; None: not yet, or not while anybody looked."""
+    """The times of a pod's life cycle. A time is None if that event was not observed."""
 
     name: str
     namespace: str
@@ -39,19 +39,19 @@ class Life:
 
 @dataclass
 class Seen:
-    """All that was seen."""
+    """All observations of one run."""
 
     lives: dict[str, Life] = field(default_factory=dict)
     budget: list[tuple[float, bool]] = field(default_factory=list)
     members: list[tuple[float, list[Member]]] = field(default_factory=list)
 
     def lives_of(self, name: str) -> list[Life]:
-        """Every pod of this name, in the order in which they came."""
+        """Return every pod that had this name, in order of creation."""
         return [life for life in self.lives.values() if life.name == name and life.namespace == NAMESPACE]
 
 
 class Witness:
-    """Sees while the block runs."""
+    """A context manager that records observations while its block runs."""
 
     def __init__(self, lab: LabClient) -> None:
         self.seen = Seen()
@@ -92,11 +92,11 @@ class Witness:
                 self.seen.budget.append((time.time(), present))
 
     async def _list_members(self) -> None:
-        """The list as a quorum tells it, each time that it differs from the last one."""
+        """Record the member list, as a quorum reports it, whenever it changes."""
         while True:
             with suppress(LabError):
                 found = await self._lab.members()
                 known = self.seen.members
                 if found and (not known or known[-1][1] != found):
                     known.append((time.time(), found))
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_SECONDS)

@@ -1,6 +1,7 @@
-"""What the benchmarks make of what they saw: windows, waits, requests, tables, the picture; the stories are made up."""
+"""The benchmarks' evaluation, tested on made-up observations: intervals, waits, requests, tables and the picture."""
 
 import json
+import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 from xml.etree import ElementTree
@@ -8,11 +9,10 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks import audit, drawing, report, tables, windows
-from benchmarks.models import RESULTS, Machine, Replacements, Span, Walk
+from benchmarks.models import Machine, Measurement, Replacements, Span, current_commit
 from benchmarks.witness import Life, Seen
 from lab.fixture.names import NAMESPACE
 from lab.models import Member
-from tests.support.documents import rows, section
 
 HERE = Machine(
     processor="one",
@@ -34,7 +34,7 @@ WHOLE = [member("a"), member("b"), member("c")]
 REJOINED = [member("a"), member("b"), member("d")]
 
 
-def test_a_budget_that_goes_twice_has_two_windows_and_one_that_stays_away_ends_with_the_walk() -> None:
+def test_each_deletion_of_the_pdb_opens_an_interval_that_ends_with_the_run_at_the_latest() -> None:
     changes = [(0.0, True), (12.0, False), (15.0, True), (18.0, False)]
     found = windows.without_budget(changes, begin=10, end=20)
     assert [(span.begin, span.end) for span in found] == [(2, 5), (8, 10)]
@@ -49,7 +49,7 @@ def test_without_tolerance_from_the_removal_until_three_voters_are_started() -> 
     assert not never
 
 
-def test_three_voters_that_never_come_are_no_short_window() -> None:
+def test_the_interval_without_tolerance_lasts_to_the_end_if_the_third_voter_never_starts() -> None:
     spans, never = windows.without_tolerance([(10.0, WHOLE), (12.0, WHOLE[:2])], "c", begin=10, end=30)
     assert [(span.begin, span.end) for span in spans] == [(2, 20)]
     assert never
@@ -59,7 +59,7 @@ def test_a_failed_member_that_is_never_removed_leaves_no_fault_tolerated() -> No
     assert windows.without_tolerance([(10.0, WHOLE)], "c", begin=10, end=30) == ([], True)
 
 
-def test_waits_are_those_of_the_pods_not_of_whoever_waited() -> None:
+def test_waits_are_computed_from_the_life_cycles_of_the_pods() -> None:
     seen = Seen()
     seen.lives["1"] = Life("kube-etcd-2", NAMESPACE, "node-3", ending=20, gone=21)
     seen.lives["2"] = Life("kube-etcd-2", NAMESPACE, "node-3", scheduled=30, ready=33, ending=36, gone=37)
@@ -104,7 +104,7 @@ def test_requests_are_counted_by_their_client_and_a_watch_once(tmp_path: Path) -
     assert audit.refused_additions(found) == {"etcd's HealthInterval": 4.0}
 
 
-def test_probes_side_by_side_are_waited_for_once() -> None:
+def test_overlapping_probes_are_counted_once() -> None:
     def probe(second: float, endpoint: str, seconds: float) -> audit.Request:
         words = ("etcdctl", f"--endpoints={endpoint}", "endpoint", "status")
         return audit.Request("us", "get", "pods/exec", "kube-etcd-0", 101, second, second + seconds, words)
@@ -122,10 +122,10 @@ def test_probes_side_by_side_are_waited_for_once() -> None:
     assert audit.in_commands(found, 0, 7) == 6
 
 
-def walk(way: str, seconds: float, **fields: object) -> Walk:
+def walk(way: str, seconds: float, **fields: object) -> Measurement:
     steps = [Span(name="preflight", begin=0, end=seconds / 2)]
     away = [Span(name="no PodDisruptionBudget", begin=0, end=seconds)] if way in "ab" else []
-    return Walk.model_validate(
+    return Measurement.model_validate(
         {"way": way, "seconds": seconds, "steps": steps, "without_budget": away, **fields}
     )
 
@@ -151,63 +151,57 @@ RESULT = Replacements(
 )
 
 
-def test_the_tables_say_which_goals_are_met() -> None:
+def test_the_comparison_names_its_columns_and_shows_median_and_range() -> None:
     text = tables.replacement(RESULT)
-    assert "| (c) / (b), total | 0.3 | 0.44 | **no** |" in text
-    assert "| (c) / (b), without PDB | 0.1 | 0.00 | yes |" in text
-    assert "| (c) / its own unavoidable waits | 1.2 | 1.16 | yes |" in text
-    assert "never ended in 1 of 1" in text
-    assert "22.0 (20.0-60.0)" in text or "22 (20-60)" in text
+    assert "| runbook as written | completed runbook | replace-etcd |" in text
+    assert "| total, s | 40 | 50 | 22 (20-60) |" in text
+    assert "never regained in 1 of 1" in text
 
 
-def test_the_document_has_a_place_for_every_table() -> None:
-    text = tables.DOCUMENT.read_text()
-    for name in ("replacement", "fleet", "history", "startup"):
-        assert f"<!-- {name} -->" in text
-        assert "MADE" in tables.fill(text, {name: "MADE"})
+def test_the_documents_show_the_stored_results() -> None:
+    blocks = tables.blocks()
+    page = tables.DOCUMENT.read_text()
+    assert [name for name, text in blocks.items() if text not in page] == [], "run: make bench-report"
+    assert blocks["summary"] in report.README.read_text(), "run: make bench-report"
 
 
-def median(results: str, way: str, figure: str) -> str:
-    """As the tables write it, without the range."""
-    found = Replacements.model_validate_json((RESULTS / f"{results}.json").read_text())
-    walks = [walk for walk in found.walks if walk.way == way]
-    return tables._cell(walks, dict(tables.FIGURES)[figure]).partition(" ")[0]
+def test_the_report_refuses_results_measured_with_uncommitted_changes(tmp_path: Path) -> None:
+    (tmp_path / "clean.json").write_text(json.dumps({"machine": {"commit": "abc1234"}}))
+    report.require_clean_commits(tmp_path)
+    (tmp_path / "fleet.json").write_text(json.dumps({"machine": {"commit": "abc1234-dirty"}}))
+    with pytest.raises(SystemExit, match=r"uncommitted changes: fleet.json \(abc1234-dirty\)\."):
+        report.require_clean_commits(tmp_path)
 
 
-TOTAL, GAP, WITHOUT_PDB = "total, s", "longest gap between acknowledged writes, s", "without PDB, s"
-
-
-def test_the_medians_written_by_hand_are_those_of_the_results() -> None:
-    other = rows(section(tables.DOCUMENT.read_text(), "Other cases"))
-    assert len(other) == 3
-    for name, _, _, *cells in other:
-        wanted = [
-            f"{median(name.strip('`'), 'b', figure)}, {median(name.strip('`'), 'c', figure)}"
-            for figure in (TOTAL, GAP, WITHOUT_PDB)
-        ]
-        assert cells == wanted, name
-
-
-def test_the_headline_figures_are_those_of_the_results() -> None:
-    shown = [cells for _, *cells in rows(section(report.README.read_text(), "Figures"))]
-    for cells, figure in zip(shown, (TOTAL, GAP, WITHOUT_PDB, "restarts of healthy members"), strict=True):
-        assert [cell.removesuffix(" s") for cell in cells] == [
-            median("replacement", way, figure) for way in "bc"
-        ]
+@pytest.mark.needs("git")
+@pytest.mark.parametrize(
+    ("changed", "is_dirty"), [("benchmarks/results/fleet.json", False), ("worker.py", True)]
+)
+def test_changed_code_makes_a_commit_dirty_but_a_new_result_does_not(
+    tmp_path: Path, changed: str, is_dirty: bool
+) -> None:
+    file = tmp_path / changed
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text("old")
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
+    for arguments in (["init"], ["add", "."], ["commit", "--message", "test"]):
+        subprocess.run([*git, *arguments], cwd=tmp_path, check=True, capture_output=True)
+    file.write_text("new")
+    assert current_commit(tmp_path).endswith("-dirty") == is_dirty
 
 
 @pytest.mark.parametrize("way", "bcd")
 def test_the_picture_shows_the_median_run_of_each_way(way: str) -> None:
     tree = ElementTree.fromstring(drawing.draw(RESULT))  # noqa: S314 - our own
     words = " ".join(element.text or "" for element in tree.iter())
-    found = drawing.median_walk(RESULT.walks, way)
+    found = drawing.median_run(RESULT.walks, way)
     assert found is not None
-    assert f"({way})" in words
+    assert drawing.SHOWN[way] in words
     assert f"{found.seconds:.1f} s" in words
 
 
-def test_the_probes_before_the_eviction_are_a_wait_that_nobody_shortens() -> None:
-    """The contract asks for them; what the step costs beyond that is Temporal's, and counted there."""
+def test_the_probes_before_the_eviction_count_as_an_unavoidable_wait() -> None:
+    """The contract requires these probes. The activity's overhead is counted under Temporal instead."""
     watched = Span(name="watch_failed_member", begin=2, end=12.25)
     found = tables.unavoidable(RESULT, walk("c", 20, activities=20).model_copy(update={"steps": [watched]}))
     assert sum(found.values()) == pytest.approx(10.2 + 20 * 0.05)
