@@ -1,5 +1,4 @@
-# The worker: settings from the environment, a kubeconfig mounted (or a service account), no root.
-# The tag was not pulled where this file was written; whoever does first may delete this sentence.
+# The worker's image. It runs without root, and needs settings in the environment and a kubeconfig or service account.
 FROM python:3.13.12-slim-bookworm
 
 ENV PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
@@ -14,7 +13,7 @@ COPY worker.py ./
 COPY replace_etcd ./replace_etcd
 COPY activities ./activities
 COPY workflows ./workflows
-# From source, the imports at each start cost three times as much.
+# Without compiled bytecode, the imports at each start take three times as long.
 RUN python -m compileall -q worker.py replace_etcd activities workflows
 
 USER 10001:10001

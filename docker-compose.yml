@@ -1,14 +1,13 @@
-# What a team runs: Temporal on PostgreSQL, its Web UI, and the worker of this project.
+# A complete installation: Temporal on PostgreSQL, its Web UI, and the worker of this project.
 #
 #   sh deploy/compose/create-env.sh ~/.kube/admin-cluster    # once: writes .env with new passwords (.env.example)
 #   docker compose up --build --detach || docker compose logs files temporal-schema
 #
 # Web UI: http://127.0.0.1:8080, gRPC: 127.0.0.1:7233, HTTP API: http://127.0.0.1:7243. Temporal has no
-# authentication here, so every port is on the loopback: put a proxy that has some in front before opening one.
+# authentication here, so every port is bound to the loopback. Add an authenticating proxy before you expose a port.
 #
-# The layout is that of Temporal's own files (temporalio/samples-server, compose/docker-compose-postgres.yml), the
-# server and its tools are of the release that `make demo` runs. The tags were not pulled where this file was
-# written; whoever does first may delete this sentence.
+# The layout is that of Temporal's own files (temporalio/samples-server, compose/docker-compose-postgres.yml). The
+# server and its tools have the release that `make demo` runs. docs/install.md says with which images this is tested.
 name: replace-etcd
 
 services:
@@ -28,7 +27,7 @@ services:
       timeout: 5s
       retries: 60
 
-  # Creates the databases and brings their schema up to date; ends.
+  # Creates the databases and brings their schema up to date, then exits.
   temporal-schema:
     image: temporalio/admin-tools:1.32.0
     depends_on:
@@ -66,7 +65,7 @@ services:
       retries: 60
       start_period: 10s
 
-  # Creates the namespace and the search attributes; ends.
+  # Creates the namespace and the search attributes, then exits.
   temporal-namespace:
     image: temporalio/admin-tools:1.32.0
     depends_on:
@@ -92,8 +91,8 @@ services:
     ports:
       - "127.0.0.1:8080:8080"
 
-  # The audit's database, its roles and its tables (docs/audit.md); both end. The worker does not wait for them: a
-  # replacement goes on without its audit, which is delivered later.
+  # Two jobs create the audit's database, roles and tables (docs/audit.md). The worker does not wait for them: a
+  # replacement continues without the audit, and its events are delivered later.
   audit-database:
     image: postgres:16.13
     depends_on:
@@ -122,7 +121,7 @@ services:
     networks: [audit]
     command: ["python", "-m", "replace_etcd.cli", "audit", "migrate", "--worker", "replace_etcd_worker", "--api", "replace_etcd_api"]
 
-  # Says in one sentence what is wrong with the kubeconfig or the file of keys; ends.
+  # Checks that the kubeconfig and the key file are readable, then exits.
   files:
     build: .
     image: replace-etcd:0.3.0
@@ -168,7 +167,7 @@ services:
       REPLACE_ETCD_ENCRYPTION_KEYS_FILE: &keys-file ${ENCRYPTION_KEYS:+/encryption-keys}
       REPLACE_ETCD_LOG_FORMAT: json
       REPLACE_ETCD_SNAPSHOT_DIR: /snapshots
-      # This role appends and reads; it can change nothing that was appended.
+      # This role appends and reads; it cannot change existing events.
       REPLACE_ETCD_AUDIT: postgresql://replace_etcd_worker@postgresql/replace_etcd_audit
       PGPASSWORD: ${AUDIT_WORKER_PASSWORD:?run deploy/compose/create-env.sh}
     # Any other setting of the worker (REPLACE_ETCD_...), one a line; the file may be absent.
@@ -179,15 +178,15 @@ services:
     volumes:
       - *kubeconfig
       - *encryption-keys
-      - snapshots:/snapshots  # of survivors, one before each removal: nothing deletes them
+      - snapshots:/snapshots  # one snapshot before each removal; they are never deleted automatically
     read_only: true
     tmpfs: [/tmp]  # the Kubernetes client writes the certificates of a kubeconfig to files
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     stop_grace_period: 30s
 
-  # The HTTP API (docs/api.md): docker compose --profile api up, http://127.0.0.1:8081. A proxy that speaks TLS belongs in
-  # front of it before anybody else than this machine reaches it.
+  # The HTTP API (docs/api.md): docker compose --profile api up, http://127.0.0.1:8081. Put a TLS proxy in front of
+  # it before you expose it to other machines.
   api:
     build: .
     image: replace-etcd:0.3.0
@@ -201,7 +200,7 @@ services:
       TEMPORAL_ADDRESS: temporal:7233
       TEMPORAL_NAMESPACE: ${TEMPORAL_NAMESPACE:-default}
       REPLACE_ETCD_LOG_FORMAT: json
-      # Besides what the worker's role may, this one keeps the idempotency keys.
+      # This role has the worker's permissions, and also stores the idempotency keys.
       REPLACE_ETCD_AUDIT: postgresql://replace_etcd_api@postgresql/replace_etcd_audit
       PGPASSWORD: ${AUDIT_API_PASSWORD:?run deploy/compose/create-env.sh}
       REPLACE_ETCD_ENCRYPTION_KEYS_FILE: *keys-file
@@ -214,7 +213,7 @@ services:
     networks: [temporal, audit]
     ports:
       - "127.0.0.1:8081:8080"
-    # The folder, not the file: an editor that writes a new file is seen. Add tokens with
+    # Mount the folder, so that the API notices when an editor replaces the file. Add tokens with
     # replace-etcd api token NAME --role read --file tokens/tokens
     volumes:
       - type: bind

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Says in one sentence why the worker cannot read a file: check-files.sh WHAT FILE NAME_ON_THE_HOST ...
-# A file without a name on the host is not used.
+# Reports why the worker cannot read a file: check-files.sh WHAT FILE NAME_ON_THE_HOST ...
+# A file whose NAME_ON_THE_HOST is empty is not in use, and is skipped.
 set -eu
 
 while [ $# -ge 3 ]; do
@@ -9,7 +9,7 @@ while [ $# -ge 3 ]; do
   problem=
   if [ -z "$name" ]; then
     continue
-  elif [ -d "$file" ] && [ -z "$(ls -A "$file")" ]; then # some engines create what they are to mount
+  elif [ -d "$file" ] && [ -z "$(ls -A "$file")" ]; then # some engines create a missing mount source as a directory
     problem="is an empty folder: delete it, and name a file that exists"
   elif [ -d "$file" ]; then
     problem="is a folder: name the file in it"

@@ -24,6 +24,6 @@ while IFS= read -r line; do
   esac
   printf '%s\n' "$line"
 done <"$root/.env.example" >"$root/.env.new"
-mkdir -p "$root/tokens" # for the API: Docker would create it as root's, and you could write no token
+mkdir -p "$root/tokens" # for the API: Docker would create it owned by root, and you could not add tokens
 mv "$root/.env.new" "$root/.env"
 echo "Wrote $root/.env. Next: docker compose up --build --detach || docker compose logs files temporal-schema"

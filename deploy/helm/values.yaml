@@ -3,16 +3,16 @@
 # Where you have pushed the image that the Dockerfile builds.
 image: replace-etcd:0.3.0
 
-# The user clusters: for each, rights in its two namespaces. At least one.
+# The user clusters: the worker gets permissions in the two namespaces of each. At least one is required.
 userClusters: []
 
 # The admin cluster's name, where several share a Temporal namespace (docs/settings.md).
 adminCluster: ""
 
-# Whether `drain: node` is possible: the rights to list and evict the pods of all namespaces.
+# Whether `drain: node` is possible: grants the permissions to list and evict the pods of all namespaces.
 drainNodes: true
 
-# Settings of the worker and the API, as text (docs/settings.md, docs/api.md). What is secret belongs in a Secret.
+# Settings of the worker and the API, as text (docs/settings.md, docs/api.md). Secret values belong in a Secret.
 settings: {}
 
 # A PersistentVolumeClaim for snapshots that all workers can mount.

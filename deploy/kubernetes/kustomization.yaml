@@ -1,4 +1,4 @@
-# The worker, and its rights for all user clusters together: the base of your own kustomization (docs/install.md).
+# The worker, and its cluster-wide permissions: the base of your own kustomization (docs/install.md).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [rbac.yaml, worker.yaml]
@@ -7,7 +7,7 @@ configMapGenerator:
     namespace: replace-etcd
     envs: [settings.env]
 patches:
-  # The rights in each user cluster are applied by themselves, as the first lines of rbac.yaml say.
+  # The permissions in each user cluster are applied separately, as the first lines of rbac.yaml say.
   - target: {namespace: user-cluster-1.*}
     patch: |
       $patch: delete

@@ -1,20 +1,20 @@
-# All rights that the worker needs in the admin cluster, and no others: its ServiceAccount, the rights on nodes, and those
-# in the namespaces of one user cluster. The preflight checks each of them, and names one that is missing.
+# Exactly the permissions that the worker needs in the admin cluster: its ServiceAccount, the permissions on nodes, and
+# those in the namespaces of one user cluster. The preflight checks each permission, and reports any that is missing.
 #
 #   kubectl apply -f rbac.yaml                                       # user-cluster-1
 #   sed 's/user-cluster-1/NAME/g' rbac.yaml | kubectl apply -f -     # for each further user cluster
-#   kubectl apply -f rbac.yaml -l 'replace-etcd/drain!=node'         # only for drain: replica, without rights on other pods
+#   kubectl apply -f rbac.yaml -l 'replace-etcd/drain!=node'         # only for drain: replica, without access to other pods
 #   kubectl apply -f rbac.yaml -l '!replace-etcd/new-volume'         # without --new-volume, which deletes claims
 #
-# For the etcd of another product than GKE on-prem, in NAMESPACE, with the names of its StatefulSet and of its
+# For the etcd of a product other than GKE on-prem, in NAMESPACE, with the names of its StatefulSet and of its
 # PodDisruptionBudget (without one: STATEFULSET-pdb); the objects labelled gke-on-prem and the drain are left out:
 #
 #   sed 's/user-cluster-1/NAMESPACE/g; s/\[kube-etcd\]/[STATEFULSET]/; s/\[kube-etcd-pdb\]/[BUDGET]/' rbac.yaml |
 #     kubectl apply -f - -l 'replace-etcd/product!=gke-on-prem,replace-etcd/drain!=node'
 #
-# Set REPLACE_ETCD_NAMESPACES to these user clusters, separated by commas, so that the worker needs no right to list
+# Set REPLACE_ETCD_NAMESPACES to these user clusters, separated by commas, so that the worker does not need to list
 # ConfigMaps cluster-wide. The names of objects are the defaults of the settings; if a REPLACE_ETCD_ setting changes one,
-# change it here, too. Whoever can start Pods as this ServiceAccount, or get its token, has all these rights: `pods/exec`
+# change it here, too. Whoever can start Pods as this ServiceAccount, or get its token, has all this access: `pods/exec`
 # into etcd, or a Pod that mounts a Secret, amounts to owning that user cluster.
 apiVersion: v1
 kind: Namespace
@@ -27,7 +27,7 @@ metadata:
   name: replace-etcd
   namespace: replace-etcd
 ---
-# For the node of the failed member: cordon it, note who holds it, and see whether the volume can move to another node.
+# For the node of the failed member: cordon it, annotate it with the run that uses it, and see whether the volume can move to another node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -71,7 +71,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: replace-
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
 ---
-# Only for --new-volume: keep the volume on a dead node, and see whether there is one for its successor.
+# Only for --new-volume: keep the volume on a dead node, and check that a volume is available for the new claim.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -180,7 +180,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd}
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
 ---
-# The etcd of one user cluster. Secrets need no right: the pod has the name of the one with the certificates.
+# The etcd of one user cluster. No access to Secrets is needed: the pod's spec names the Secret with the certificates.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -217,8 +217,8 @@ rules:
     resources: [configmaps]
     resourceNames: [kube-etcd-replacement]
     verbs: [get, update, delete]
-  # Only if etcd takes --initial-cluster-state from a ConfigMap: the copy of it, in which the flag is edited. That
-  # ConfigMap has to be read, too, which is among the next rules.
+  # Only if etcd takes --initial-cluster-state from a ConfigMap: the worker edits the flag in a copy. Reading the
+  # original ConfigMap is covered by the next rules.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [kube-etcd-replacement-options]
@@ -227,13 +227,13 @@ rules:
     resources: [persistentvolumeclaims]
     verbs: [get]
   # Optional, for checks of what the pod template names: the Service of the members, and ConfigMaps with options of etcd.
-  # With their names as resourceNames it is enough. Who may create Pods here can mount every ConfigMap in any case.
+  # You can restrict this with resourceNames. Whoever may create Pods here can mount every ConfigMap anyway.
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get]
-  # Only for other products than GKE on-prem; delete these three rules for it. They find a StatefulSet and a budget whose
-  # names the request and the settings do not have, and let a headless Service that hides pods that are not Ready name
-  # the new member. With the Service's name as resourceNames it is enough.
+  # Not needed for GKE on-prem: you can delete these three rules. They let the worker find a StatefulSet and a PDB whose
+  # names are not configured, and make a headless Service publish the new member before it is Ready. You can restrict
+  # the rule for the Service with resourceNames.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list]

@@ -1,4 +1,4 @@
-# The worker (docs/install.md); rbac.yaml has its account and its rights.
+# The worker (docs/install.md); rbac.yaml has its ServiceAccount and permissions.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -9,14 +9,14 @@ spec:
   selector:
     matchLabels: {app: replace-etcd-worker}
   strategy:
-    rollingUpdate: {maxSurge: 1, maxUnavailable: 0} # one that cannot start replaces none that works
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0} # a worker that cannot start never replaces a working one
   template:
     metadata:
       labels: {app: replace-etcd-worker}
     spec:
       serviceAccountName: replace-etcd
-      enableServiceLinks: false # their variables would begin like settings
-      # Steps have 20 s to end. The others go to the next worker 10 s after their last heartbeat.
+      enableServiceLinks: false # their variables would have the same prefix as the settings
+      # Steps get 20 s to finish. Unfinished steps move to another worker 10 s after their last heartbeat.
       terminationGracePeriodSeconds: 45
       topologySpreadConstraints:
         - maxSkew: 1
@@ -51,7 +51,7 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: probes}
-            timeoutSeconds: 10 # it asks Temporal and the API server, each for 5 s at most
+            timeoutSeconds: 10 # the probe queries Temporal and the API server, each for 5 s at most
           resources:
             requests: {cpu: 100m, memory: 256Mi}
           securityContext:
@@ -65,14 +65,14 @@ spec:
       volumes:
         - name: tmp
           emptyDir: {}
-        - name: files # keys and certificates that settings name
+        - name: files # keys and certificates that the settings refer to
           secret: {secretName: replace-etcd-files, optional: true}
-        # Used only with REPLACE_ETCD_SNAPSHOT_DIR=/snapshots. Then put a PersistentVolumeClaim here: this one is lost
+        # Used only with REPLACE_ETCD_SNAPSHOT_DIR=/snapshots. Then put a PersistentVolumeClaim here: this volume is lost
         # with the Pod.
         - name: snapshots
           emptyDir: {}
 ---
-# Policies add up: another port of Temporal or of the API server, or a proxy, needs one of your own.
+# NetworkPolicies are additive: add your own for a proxy, or for another port of Temporal or the API server.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -85,7 +85,7 @@ spec:
   ingress:
     - from:
         - namespaceSelector:
-            matchLabels: {replace-etcd/access: allowed} # that of Prometheus
+            matchLabels: {replace-etcd/access: allowed} # Prometheus' namespace
       ports:
         - {port: probes}
         - {port: metrics}

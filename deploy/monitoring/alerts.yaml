@@ -1,5 +1,5 @@
-# Alert rules for Prometheus. Each names the command that shows more, or that ends it (docs/monitoring.md).
-# Every worker of an admin cluster tells the same, so `max` over them counts nothing twice.
+# Alert rules for Prometheus. Each names a command that shows details or resolves the alert (docs/monitoring.md).
+# Every worker of an admin cluster reports the same values, so the rules take `max` instead of `sum`.
 groups:
   - name: replace-etcd
     rules:
@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} etcd clusters have lost their quorum"
-          description: No member of them can be replaced. Bring one back, else restore (docs/restore.md).
+          description: No member can be replaced without a quorum. Bring a failed member back, or else restore a snapshot (docs/restore.md).
           command: replace-etcd survey --failed
 
       - alert: EtcdWithoutFaultTolerance
@@ -48,7 +48,7 @@ groups:
           severity: critical
         annotations:
           summary: The etcd of a user cluster has had no PodDisruptionBudget for {{ $value | humanizeDuration }}
-          description: Drain no node with a healthy member. `replace-etcd status` shows the step that does not end.
+          description: Drain no node with a healthy member. `replace-etcd status` shows the step that is stuck.
           command: replace-etcd list --running
 
       - alert: EtcdReplacementUnfinished
@@ -57,7 +57,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} user clusters have a replacement that ended half-way"
+          summary: "{{ $value }} user clusters have an unfinished replacement"
           description: The next `replace-etcd start` continues it. If it was interrupted, the command with `--outcome interrupted` lists it.
           command: replace-etcd list --outcome left_incomplete
 
@@ -66,7 +66,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The step {{ $labels.activity_type }} fails again and again
+          summary: The step {{ $labels.activity_type }} fails repeatedly
           description: "`replace-etcd status` shows its last error."
           command: replace-etcd list --running
 
@@ -79,5 +79,5 @@ groups:
           severity: critical
         annotations:
           summary: No worker has reported for ten minutes
-          description: Without a worker, running replacements stand still, and the other alerts see nothing.
+          description: Without a worker, running replacements make no progress, and the other alerts have no data.
           command: replace-etcd doctor

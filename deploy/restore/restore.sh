@@ -6,7 +6,7 @@
 # Needs kubectl as an administrator of the admin cluster. It starts only if it is certain that there is no quorum. The API
 # servers and everything else that uses etcd are stopped first and started last. Every member gets the data of the snapshot;
 # its old data is moved aside on the same volume and never deleted. If anything fails before the data is ready on every
-# volume, all is started again as it was. After an interruption, run it again.
+# volume, everything is restarted unchanged. After an interruption, run it again.
 set -euo pipefail
 if (($# != 3)) || [[ ! -s $2 ]]; then
   sed -n 's/^#   restore/usage: restore/p' "$0" >&2
@@ -30,7 +30,7 @@ running() {
   kubectl get pod "kube-etcd-$1" --ignore-not-found \
     --output 'jsonpath={.status.containerStatuses[?(@.name=="kube-etcd")].state.running.startedAt}'
 }
-# A member without an answer proves nothing: its certificate may be missing, or the API server busy. It counts as without
+# A missing response is no evidence: its certificate may be missing, or the API server busy. It counts as without
 # quorum only if its container is not running, or if etcd itself reports that; a learner rejects the request.
 has_no_quorum() {
   local since said
@@ -85,7 +85,7 @@ stop_clients() {
   local client size name names
   for client in $clients; do
     size=$(kubectl get "$client" --output 'jsonpath={.spec.replicas}')
-    if ((size > 0)); then # otherwise an earlier run has stopped it, or nobody needs it
+    if ((size > 0)); then # otherwise an earlier run has stopped it, or it was already scaled to 0
       kubectl annotate "$client" "$noted=$size" --overwrite >/dev/null
       kubectl scale "$client" --replicas=0 >/dev/null
     fi
@@ -96,7 +96,7 @@ stop_clients() {
     for name in $names; do gone "$name"; done
   done
 }
-scale_up() { # repeated until it works: nothing must stay stopped because of one failed request
+scale_up() { # repeated until it works: no client may stay stopped because of one failed request
   until kubectl scale "$1" --replicas="$2" >/dev/null; do
     say "$1 is still stopped; trying again: kubectl -n $namespace scale $1 --replicas=$2"
     sleep 2
@@ -112,7 +112,7 @@ start_clients() {
     fi
   done
 }
-list_stopped_clients() { # an earlier run may have left some
+list_stopped_clients() { # an earlier run may have left clients stopped
   local client size
   for client in $(find_clients); do
     size=$(size_noted "$client")
@@ -215,7 +215,7 @@ for n in $members; do
   kubectl exec "etcd-restore-$n" -- sh -c "$PREPARE" sh "kube-etcd-$n" "$cluster" "$token" "$peer" "$more" >&2 ||
     stop "no data was changed: the snapshot cannot be restored on the volume of kube-etcd-$n. Starting etcd as it was"
 done
-trap start EXIT # from here on no client may see what only some of the members have
+trap start EXIT # from here on clients stay stopped on failure: only some members may have the new data
 for n in $members; do
   still_stopped
   kubectl exec "etcd-restore-$n" -- sh -c "$SWITCH" >&2 ||

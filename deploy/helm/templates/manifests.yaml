@@ -1,4 +1,4 @@
-{{- /* The manifests of ../kubernetes with the values put in, so that nothing is written twice. */}}
+{{- /* The manifests of ../kubernetes with the values applied, so that no manifest is duplicated. */}}
 {{- $settings := dict }}
 {{- range .Files.Lines "kubernetes/settings.env" }}
   {{- if and . (not (hasPrefix "#" .)) }}
@@ -32,7 +32,7 @@ data: {{- toYaml $settings | nindent 2 }}
 {{ replace "user-cluster-1" $name $text }}
     {{- end }}
   {{- else if eq $object.kind "Deployment" }}
-    {{- /* Pods start anew when a setting changes. */}}
+    {{- /* Restart the Pods when a setting changes. */}}
     {{- $_ := set $object.spec.template.metadata "annotations" (dict "replace-etcd/settings" (toJson $settings | sha256sum)) }}
     {{- $pod := mergeOverwrite $object.spec.template.spec $.Values.pod }}
     {{- range $pod.containers }}

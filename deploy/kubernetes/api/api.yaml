@@ -1,4 +1,4 @@
-# The HTTP API (docs/api.md). It is a client of Temporal, and has no rights in the cluster.
+# The HTTP API (docs/api.md). It is a client of Temporal, and has no permissions in the cluster.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -13,7 +13,7 @@ spec:
       labels: {app: replace-etcd-api}
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # their variables would begin like settings
+      enableServiceLinks: false # their variables would have the same prefix as the settings
       terminationGracePeriodSeconds: 45 # requests that have begun take up to 30 s
       topologySpreadConstraints:
         - maxSkew: 1
@@ -36,7 +36,7 @@ spec:
             - {name: REPLACE_ETCD_API_BEHIND_PROXY, value: "true"}
           ports:
             - {name: http, containerPort: 8080}
-          startupProbe: # a start takes 2.4 s of CPU, so 48 s on a full node, which gives it no more than it requests
+          startupProbe: # a start takes 2.4 s of CPU, or 48 s on a busy node that grants only the CPU request
             httpGet: {path: /healthz, port: http}
             periodSeconds: 2
             failureThreshold: 60
@@ -44,13 +44,13 @@ spec:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
-          # Not /readyz: if Temporal or the audit fails, clients are to hear it from the API.
+          # Not /readyz: if Temporal or the audit fails, clients should get the API's own error.
           readinessProbe:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
           lifecycle:
             preStop:
-              exec: {command: [sleep, "5"]} # until nobody sends requests here any more
+              exec: {command: [sleep, "5"]} # until the Service stops routing requests to this Pod
           resources:
             requests: {cpu: 50m, memory: 128Mi}
           securityContext:
@@ -63,7 +63,7 @@ spec:
       volumes:
         - name: tokens
           secret: {secretName: replace-etcd-tokens}
-        - name: files # keys and certificates that settings name
+        - name: files # keys and certificates that the settings refer to
           secret: {secretName: replace-etcd-files, optional: true}
 ---
 apiVersion: v1
@@ -76,7 +76,7 @@ spec:
   ports:
     - {name: http, port: 80, targetPort: http}
 ---
-# It speaks plain HTTP: only namespaces with this label reach it, such as that of the Ingress controller, which speaks TLS.
+# The API serves plain HTTP, so only namespaces with this label may reach it, such as the Ingress controller's.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

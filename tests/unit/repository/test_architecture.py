@@ -1,4 +1,4 @@
-"""What docs/architecture.md says of the source, and import-linter cannot check."""
+"""The rules of docs/architecture.md that import-linter cannot check."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, SHAPES
 
 ROOT = Path(__file__).parents[3]
 OF_THE_LAB = ("replace_etcd/cli/demo", "replace_etcd/cli/options.py")
-"""The demo and `lab up` start the shapes that the lab has, by name."""
+"""The demo and `lab up` select the lab's shapes by product name."""
 
 
 def test_activities_has_only_classes_of_activities() -> None:
@@ -20,7 +20,7 @@ def test_activities_has_only_classes_of_activities() -> None:
 
 
 def test_one_module_knows_the_names_of_products() -> None:
-    """But for that of the runbook, whose names are the defaults of the settings."""
+    """kubeception is exempt, because its names are the defaults of the settings."""
     names = {re.match(r"\w+", each.name)[0] for each in SHAPES if each.name != KUBECEPTION}  # type: ignore[index]
     knows = re.compile("|".join(names), re.IGNORECASE)
     folders = [ROOT / name for name in ("activities", "replace_etcd", "workflows")]

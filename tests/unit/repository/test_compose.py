@@ -1,4 +1,4 @@
-"""`docker-compose.yml` and the Dockerfile hold together, as far as can be seen without pulling an image."""
+"""`docker-compose.yml` and the Dockerfile are consistent, as far as that can be checked without pulling an image."""
 
 import json
 import os
@@ -23,19 +23,19 @@ EACH = pytest.mark.parametrize("name", SERVICES)
 PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+(-[a-z0-9.-]+)?(@sha256:[0-9a-f]{64})?")
 
 
-def test_it_is_what_the_compose_specification_allows() -> None:
+def test_the_file_conforms_to_the_compose_specification() -> None:
     schema = files("check_jsonschema") / "builtin_schemas" / "vendor" / "compose-spec.json"
     jsonschema.Draft202012Validator(json.loads(schema.read_text())).validate(COMPOSE)
 
 
-def test_its_temporal_is_set_as_the_one_of_the_tests() -> None:
+def test_temporal_has_the_same_configuration_as_in_the_tests() -> None:
     settings = yaml.safe_load((ROOT / "deploy/compose/dynamic-config.yaml").read_text())
     assert settings == {name: [{"value": value}] for name, value in DYNAMIC_CONFIG.items()}
 
 
 @pytest.mark.needs("docker compose")
-def test_docker_compose_reads_it() -> None:
-    """With every variable that it demands, whether or not there is an `.env`."""
+def test_docker_compose_accepts_the_file() -> None:
+    """All required variables are set, so the test does not depend on an `.env` file."""
     demanded = re.findall(r"\$\{(\w+):\?", (ROOT / "docker-compose.yml").read_text())
     subprocess.run(
         ["docker", "compose", "--file", "docker-compose.yml", "config", "--quiet"],
@@ -57,12 +57,12 @@ def test_the_base_image_is_pinned_to_a_release() -> None:
 
 
 @pytest.mark.parametrize("image", ["postgres", "postgres:latest", "postgres:16", "temporalio/ui:v2"])
-def test_a_tag_that_moves_is_not_taken_for_a_release(image: str) -> None:
+def test_a_floating_tag_does_not_count_as_a_release(image: str) -> None:
     assert not PINNED.fullmatch(image)
 
 
 @EACH
-def test_a_service_waits_for_what_can_happen(name: str) -> None:
+def test_each_dependency_condition_can_be_met(name: str) -> None:
     for needed, how in SERVICES[name].get("depends_on", {}).items():
         other = SERVICES[needed]
         if how["condition"] == "service_healthy":
@@ -98,7 +98,7 @@ def test_only_the_two_one_shots_and_the_server_reach_the_database() -> None:
     )
 
 
-def test_no_password_is_written_down_without_a_way_to_set_it() -> None:
+def test_every_password_is_configurable() -> None:
     for service in SERVICES.values():
         for key, value in service.get("environment", {}).items():
             assert not re.search("PASSWORD|PWD", key) or value.startswith("${")
@@ -109,7 +109,7 @@ def test_no_password_is_written_down_without_a_way_to_set_it() -> None:
 def test_the_file_of_keys_is_mounted_where_the_setting_names_it(
     name: str, given: dict[str, str], encrypts: bool
 ) -> None:
-    """Compose writes its variables as a shell does."""
+    """Compose expands variables like a shell."""
 
     def written(text: str) -> str:
         command = ["sh", "-c", f'printf %s "{text}"']
@@ -144,7 +144,7 @@ def test_the_image_gets_everything_that_the_worker_imports_and_nothing_else() ->
 
 
 @pytest.mark.parametrize("script", sorted(path.name for path in (ROOT / "deploy/compose").glob("*.sh")))
-def test_the_scripts_are_for_the_shell_of_the_images(script: str) -> None:
+def test_the_scripts_suit_the_shell_of_the_images(script: str) -> None:
     subprocess.run(["sh", "-n", ROOT / "deploy" / "compose" / script], check=True)
 
 

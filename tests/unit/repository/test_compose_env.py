@@ -1,4 +1,4 @@
-"""What writes and checks the settings of `docker-compose.yml`."""
+"""The scripts that write and check the settings of `docker-compose.yml`."""
 
 import os
 import re
@@ -19,7 +19,7 @@ def run(script: Path, *arguments: str | Path) -> subprocess.CompletedProcess[str
 
 @pytest.fixture
 def create(tmp_path: Path) -> Path:
-    """The script, in a copy of what it needs."""
+    """Return a copy of create-env.sh, beside copies of the files that it needs."""
     shutil.copytree(ROOT / "deploy" / "compose", tmp_path / "deploy" / "compose")
     shutil.copy(ROOT / ".env.example", tmp_path)
     return tmp_path / "deploy" / "compose" / "create-env.sh"
@@ -36,7 +36,7 @@ def test_no_password_has_a_default() -> None:
     assert all(rest.startswith(":?") for rest in passwords)
 
 
-def test_it_fills_in_the_kubeconfig_its_reader_and_new_passwords(create: Path, tmp_path: Path) -> None:
+def test_create_env_fills_in_the_kubeconfig_the_user_and_new_passwords(create: Path, tmp_path: Path) -> None:
     kubeconfig = tmp_path / "admin cluster"
     kubeconfig.write_text("clusters: []")
     assert run(create, kubeconfig).returncode == 0
@@ -64,7 +64,9 @@ def test_it_fills_in_the_kubeconfig_its_reader_and_new_passwords(create: Path, t
         (str, "does not exist"),
     ],
 )
-def test_a_kubeconfig_that_is_none_is_one_sentence(create: Path, tmp_path: Path, make, problem: str) -> None:
+def test_an_unusable_kubeconfig_is_reported_in_one_sentence(
+    create: Path, tmp_path: Path, make, problem: str
+) -> None:
     make(tmp_path / "kubeconfig")
     done = run(create, tmp_path / "kubeconfig")
     assert (done.returncode, done.stderr) == (1, f"The kubeconfig {tmp_path}/kubeconfig {problem}.\n")
@@ -93,8 +95,10 @@ names: postgres,defaultdb, errors: [pq: password authentication failed for user 
         ("ERROR Unable to read config.", "ERROR Unable to read config.\n"),
     ],
 )
-def test_a_database_that_refuses_its_password_is_one_sentence(tmp_path: Path, said: str, shown: str) -> None:
-    """The tool's words are those of temporal-sql-tool 1.32.0."""
+def test_a_rejected_database_password_is_reported_in_one_sentence(
+    tmp_path: Path, said: str, shown: str
+) -> None:
+    """The error messages are those of temporal-sql-tool 1.32.0."""
     (tmp_path / "said").write_text(said)
     tool = tmp_path / "temporal-sql-tool"
     tool.write_text(f"#!/bin/sh\ncat {tmp_path}/said\nexit 1\n")

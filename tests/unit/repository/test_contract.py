@@ -1,8 +1,6 @@
-"""The documents tell the truth about names: their lists are compared with the code."""
+"""The names, defaults and links in the documents match the code."""
 
-import ast
 import re
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -28,7 +26,7 @@ CONTRACT = page("contract")
 
 
 def sentence(text: str, opening: str) -> str:
-    """A list item, or a paragraph, that starts with these words."""
+    """Return the list item or paragraph that starts with `opening`."""
     found = re.search(rf"^(- )?{re.escape(opening)}.*?(?=^- |^$)", text, re.MULTILINE | re.DOTALL)
     assert found is not None, f"nothing opens with {opening}"
     return found[0]
@@ -71,7 +69,7 @@ class TestContract:
         assert diagnosis.WORKFLOW_TYPE in quoted(sentence(self.NAMES, "Workflow types"))
         assert service.SCHEDULE in quoted(sentence(self.NAMES, "The Schedule"))
 
-    def test_workflow_and_where_it_runs(self) -> None:
+    def test_workflow_type_task_queues_and_record(self) -> None:
         assert str(definition().name) in quoted(sentence(self.NAMES, "Workflow types"))
         queue, waits = quoted(sentence(self.NAMES, "Task queue"))
         assert queue == Settings().task_queue
@@ -87,7 +85,7 @@ class TestContract:
         assert set(definition().queries) == {name}
         assert [field.strip() for field in answer.strip("{}").split(",")] == list(Progress.model_fields)
 
-    def test_updates_and_what_they_take(self) -> None:
+    def test_updates_and_their_fields(self) -> None:
         text = sentence(self.NAMES, "Updates")
         documented = {
             one.partition("{")[0]: one.partition("{")[2].strip("}") for one in quoted(text) if "{" in one
@@ -114,7 +112,7 @@ class TestPages:
         shown = Limits.model_validate_json(quoted(row[2])[0])
         assert shown == Limits()
 
-    def test_every_setting_is_there_with_its_default(self) -> None:
+    def test_every_setting_is_documented_with_its_default(self) -> None:
         pages = page("settings") + page("audit")
         shown = dict(re.findall(r"^#REPLACE_ETCD_(\w+)=(\S*)", pages, re.MULTILINE))
         assert shown.keys() >= {name.upper() for name in Settings.model_fields}
@@ -124,7 +122,7 @@ class TestPages:
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
 class TestEveryDocument:
-    def test_its_links_lead_somewhere(self, document: Path) -> None:
+    def test_link_targets_exist(self, document: Path) -> None:
         for target in re.findall(r"\]\(([^)]+)\)", document.read_text()):
             if target.startswith("https://"):
                 continue
@@ -137,29 +135,7 @@ class TestEveryDocument:
             anchors = [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
             assert anchor in anchors, target
 
-    def test_the_files_that_it_names_are_there(self, document: Path) -> None:
+    def test_mentioned_files_exist(self, document: Path) -> None:
         for name in quoted(document.read_text()):
             if re.fullmatch(r"(workflows|activities|replace_etcd|tests|lab|docs|deploy)/[\w/.]+\w", name):
                 assert (ROOT / name).exists(), name
-
-
-def test_each_file_from_start_to_the_removal_names_the_next_one() -> None:
-    """By an import, or by its path where only a name leads on."""
-    listed = section(page("architecture"), "From `start` to `member remove`")
-    files = re.findall(r"^\d+\. `([^`]+)`", listed, re.MULTILINE)
-    assert len(files) == 8
-    for file, following in pairwise(files):
-        text = (ROOT / file).read_text()
-        module = following.removesuffix(".py").replace("/", ".")
-        assert following in text or module in imports(text), f"{file} does not name {following}"
-
-
-def imports(text: str) -> set[str]:
-    """The modules that a file imports from, and what it imports from each."""
-    found = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ImportFrom)]
-    return {
-        name
-        for node in found
-        for each in node.names
-        for name in (f"{node.module}", f"{node.module}.{each.name}")
-    }

@@ -1,4 +1,4 @@
-"""What tests share lies in modules of its own: a test that imports another breaks when that one is renamed or split."""
+"""Shared test code has its own modules: a test that imports another test breaks when that file is renamed or split."""
 
 import ast
 import re
@@ -8,7 +8,7 @@ TESTS = Path(__file__).parents[2]
 
 
 def imported(source: str) -> set[str]:
-    """Each part of every name that it imports."""
+    """Return every component of the dotted names that the source imports."""
     names = set()
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.ImportFrom):
@@ -28,7 +28,7 @@ def test_no_test_is_imported() -> None:
     assert not {file: names for file, names in found.items() if names}
 
 
-def test_what_two_folders_share_is_in_support() -> None:
+def test_code_shared_by_two_folders_is_in_support() -> None:
     files = [*TESTS.rglob("*.py"), *(TESTS.parent / "benchmarks").glob("*.py")]
     foreign = {
         f"{file.relative_to(TESTS.parent)} imports from tests/{folder}"

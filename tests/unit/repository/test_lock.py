@@ -1,4 +1,4 @@
-"""Set-up takes every package from a lock: by hash, from whatever index the machine is set up with, nothing else."""
+"""Set-up installs only packages from the lock files, by hash, from the index that the machine is configured with."""
 
 import re
 import tomllib
@@ -57,7 +57,7 @@ def test_every_package_is_pinned_and_hashed(lock: str) -> None:
 
 
 @LOCKS
-def test_no_address_stands_in_it(lock: str) -> None:
+def test_the_lock_contains_no_url(lock: str) -> None:
     text = (ROOT / lock).read_text()
     assert "://" not in text
     assert not re.search(r"^\s*(-i|-f|--(extra-)?index-url|--find-links)\b", text, re.MULTILINE)
@@ -66,7 +66,7 @@ def test_no_address_stands_in_it(lock: str) -> None:
 @pytest.mark.parametrize(
     ("lock", "extras"), [(FULL, ("api", "postgres", "lab", "test")), (RUNTIME, ("api", "postgres"))]
 )
-def test_it_satisfies_what_the_project_declares(lock: str, extras: tuple[str, ...]) -> None:
+def test_the_lock_satisfies_the_declared_dependencies(lock: str, extras: tuple[str, ...]) -> None:
     found = pins(lock)
     for wanted in declared(*extras):
         pin = found.get(canonicalize_name(wanted.name))
@@ -74,7 +74,7 @@ def test_it_satisfies_what_the_project_declares(lock: str, extras: tuple[str, ..
         assert pin.version in wanted.specifier, f"{wanted} is not met by {pin.version}: run make lock"
 
 
-def test_the_worker_runs_on_what_was_tested() -> None:
+def test_the_runtime_lock_has_the_tested_versions() -> None:
     tested = pins(FULL)
     for name, pin in pins(RUNTIME).items():
         assert pin.version == tested[name].version

@@ -1,4 +1,4 @@
-"""Whoever runs tests and benchmarks finds only their own replacements in `replace-etcd audit list`."""
+"""Tests and benchmarks never write to the audit database of the developer who runs them."""
 
 import sys
 from pathlib import Path
@@ -31,7 +31,7 @@ def of_the_explorer(directory: Path) -> Component:
 async def test_a_worker_keeps_its_audit_in_its_own_directory(
     worker: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also where no pytest has switched audits off, as in a benchmark."""
+    """This must hold even without pytest's configuration, which disables the audit, as in a benchmark."""
     says_its_setting = tmp_path / "python"
     says_its_setting.write_text('#!/bin/sh\necho "$REPLACE_ETCD_AUDIT"\n')
     says_its_setting.chmod(0o755)

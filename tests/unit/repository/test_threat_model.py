@@ -1,4 +1,4 @@
-"""What `docs/threat-model.md` says of roles and rights is what the product has."""
+"""The roles and permissions in docs/threat-model.md match the product."""
 
 import re
 
@@ -13,16 +13,16 @@ PAGE = page("threat-model")
 API = rows(section(PAGE, "People and tools at the HTTP API"))
 
 
-def test_each_role_has_its_line() -> None:
+def test_each_role_has_a_row() -> None:
     assert {name for who, *_ in API for name in quoted(who)} == set(Role)
 
 
-def test_what_needs_no_token_is_named() -> None:
+def test_routes_that_need_no_token_are_listed() -> None:
     signed = {"/v1/webhooks/pagerduty"}
     assert {path for path in quoted(API[0][1]) if path.startswith("/")} == OPEN_PATHS - signed
 
 
-def test_the_worker_has_no_right_on_secrets() -> None:
+def test_the_worker_has_no_permission_on_secrets() -> None:
     granted = yaml.safe_load_all((ROOT / "deploy/kubernetes/rbac.yaml").read_text())
     resources = [name for one in granted for rule in one.get("rules", []) for name in rule["resources"]]
     assert "pods/exec" in resources

@@ -1,4 +1,4 @@
-"""Advice is code: in the source, commands are data, and a test carries out each way out that has some."""
+"""Every remedy (`WayOut`) keeps its commands apart from its sentence, and a test runs those commands."""
 
 import ast
 import re
@@ -15,7 +15,7 @@ COMMAND = re.compile(
 )
 BUILDERS = (
     "replace_etcd/record/by_hand/",  # a script, which tests/e2e/test_by_hand.py runs
-    "replace_etcd/cli/demo/",  # these two show how to look at a lab
+    "replace_etcd/cli/demo/",  # these two show how to inspect a lab
     "replace_etcd/cli/commands/lab.py",
     "replace_etcd/models/advice_text.py",
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
@@ -37,7 +37,7 @@ def calls(node, *names):
 
 
 def ways_out_with_commands(path, text):
-    """The functions that build one, named as in `tests.support.way_out`."""
+    """Return the functions that build a `WayOut` with commands, named as in `tests.support.way_out`."""
     module = path.removeprefix("replace_etcd/").removesuffix(".py").replace("/", ".")
     return {
         f"{module}.{function.name}"
@@ -48,7 +48,7 @@ def ways_out_with_commands(path, text):
 
 
 def sentences_with_commands(text):
-    """The strings that have a command after other words; docstrings are for programmers."""
+    """Return the string literals, except docstrings, in which a command follows other words."""
     nodes = list(ast.walk(ast.parse(text)))
     skipped = {id(each.value) for each in nodes if isinstance(each, ast.Expr)}
     skipped |= {id(part) for each in nodes if isinstance(each, ast.JoinedStr) for part in each.values}
@@ -99,7 +99,7 @@ def test_no_sentence_has_a_command_in_it():
 
 
 def test_only_the_builders_change_a_stateful_set():
-    """They alone set `OnDelete` with each edit of the template."""
+    """Only the command builders set `OnDelete` with each edit of the template."""
     change = re.compile(r"""\b(patch|edit|restart|undo)["',\s]+statefulset\b""")
     allowed = (*BUILDERS, "replace_etcd/kubernetes/kubectl_commands.py")
     assert [
