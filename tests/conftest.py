@@ -34,7 +34,7 @@ from tests.support.servers import server
 
 __all__ = ["server"]
 
-pytest.register_assert_rewrite("tests.support.scene", "tests.support.attack")
+pytest.register_assert_rewrite("tests.support.product")
 
 ON_A_REAL_CONTROL_PLANE = re.compile(r"\[(.*-)?real(-.*)?\]")
 BY_THEMSELVES = {"e2e", "attacks"}

@@ -1,5 +1,5 @@
 """The fixtures of this folder."""
 
-from tests.support.activity_bench import bench, client, cluster, control_plane, pki, world
+from tests.support.activity_harness import client, cluster, control_plane, harness, pki, scratch
 
-__all__ = ["bench", "client", "cluster", "control_plane", "pki", "world"]
+__all__ = ["client", "cluster", "control_plane", "harness", "pki", "scratch"]

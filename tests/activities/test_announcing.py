@@ -13,29 +13,29 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import ClosingInput, HoldInput, StepInput
 from replace_etcd.record import events
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import IDENTITY, SETTINGS, Bench
+from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 
 
-async def told(bench: Bench, number: int) -> list[Object]:
+async def told(harness: ActivityHarness, number: int) -> list[Object]:
     """So many Events, in the order in which they were written."""
     await asyncio.gather(*events._sending)
-    found = await bench.cluster.find(EVENT, bench.target.user_cluster)
+    found = await harness.cluster.find(EVENT, harness.target.user_cluster)
     ours = [event for event in found if event["source"].get("component") == events.COMPONENT]
     assert len(ours) == number, [event["message"] for event in ours]
     return sorted(ours, key=lambda event: int(event["metadata"]["resourceVersion"]))
 
 
-async def test_each_phase_leaves_one_event_on_the_stateful_set(bench: Bench) -> None:
-    await bench.claim()
-    record = RecordActivities(bench.tools)
-    guard = GuardActivities(bench.tools)
+async def test_each_phase_leaves_one_event_on_the_stateful_set(harness: ActivityHarness) -> None:
+    await harness.claim()
+    record = RecordActivities(harness.tools)
+    guard = GuardActivities(harness.tools)
     for why in ("no quorum", "no quorum"):  # a second attempt tells nothing new
-        await bench.run(guard.note_hold, bench.input(HoldInput, Phase.HELD, reason=why))
-    closing = bench.input(
+        await harness.run(guard.note_hold, harness.input(HoldInput, Phase.HELD, reason=why))
+    closing = harness.input(
         ClosingInput, Phase.HELD, outcome=Outcome.LEFT_INCOMPLETE, reason="abandoned by ann"
     )
-    await bench.run(record.close_replacement_record, closing)
-    events = await told(bench, 3)
+    await harness.run(record.close_replacement_record, closing)
+    events = await told(harness, 3)
     assert [(event["type"], event["reason"]) for event in events] == [
         ("Normal", "ReplacementProtecting"),
         ("Warning", "ReplacementHeld"),
@@ -43,16 +43,17 @@ async def test_each_phase_leaves_one_event_on_the_stateful_set(bench: Bench) -> 
     ]
     assert "no quorum" in events[1]["message"]
     assert "abandoned by ann" in events[2]["message"]
-    uid = (await bench.stateful_set())["metadata"]["uid"]
-    assert all(event["involvedObject"]["uid"] == bench.target.stateful_set_uid == uid for event in events)
+    uid = (await harness.stateful_set())["metadata"]["uid"]
+    assert all(event["involvedObject"]["uid"] == harness.target.stateful_set_uid == uid for event in events)
 
 
-async def test_the_end_is_told_when_the_record_goes(bench: Bench) -> None:
-    await bench.claim()
-    await bench.run(
-        RecordActivities(bench.tools).delete_replacement_record, bench.input(StepInput, Phase.ROLLING_BACK)
+async def test_the_end_is_told_when_the_record_goes(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await harness.run(
+        RecordActivities(harness.tools).delete_replacement_record,
+        harness.input(StepInput, Phase.ROLLING_BACK),
     )
-    assert {event["reason"] for event in await told(bench, 2)} >= {"ReplacementRolledBack"}
+    assert {event["reason"] for event in await told(harness, 2)} >= {"ReplacementRolledBack"}
 
 
 class WithoutEvents:
@@ -71,9 +72,9 @@ class WithoutEvents:
         return created
 
 
-async def test_without_the_right_to_it_nothing_else_changes(bench: Bench) -> None:
-    cluster = cast(AdminCluster, WithoutEvents(bench.cluster))
-    tools = Toolbox(cluster, SETTINGS, IDENTITY, bench.runs)
-    done = await bench.run(RecordActivities(tools).claim_replacement_record, bench.input(StepInput))
+async def test_without_the_right_to_it_nothing_else_changes(harness: ActivityHarness) -> None:
+    cluster = cast(AdminCluster, WithoutEvents(harness.cluster))
+    tools = Toolbox(cluster, SETTINGS, IDENTITY, harness.runs)
+    done = await harness.run(RecordActivities(tools).claim_replacement_record, harness.input(StepInput))
     assert done.note.endswith("created")
-    assert await told(bench, 0) == []
+    assert await told(harness, 0) == []

@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.client import api_server
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.busy_api_server import too_busy_for
 from tests.support.lab.control_plane import KINDS
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 RBAC = "rbac.authorization.k8s.io"
 ONLY_REAL = pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True)
@@ -62,51 +62,51 @@ async def test_a_server_that_is_too_busy_is_asked_again_when_it_says(
     control_plane: ControlPlane,
     pki: AdminPki,
     client: KubeClient,
-    world: World,
+    scratch: ScratchNamespace,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Its 429 is no budget's word on an eviction."""
     monkeypatch.setattr(api_server, "REQUEST_SECONDS", 5.0 + api_server.ANSWER_SECONDS)
-    user = world.unique("busy")
-    await _may_do_everything(client, world, user)
-    pod = await world.pod(nodeName="somewhere")
+    user = scratch.unique("busy")
+    await _may_do_everything(client, scratch, user)
+    pod = await scratch.pod(nodeName="somewhere")
     async with connected(control_plane, pki, tmp_path, user) as cluster:
         async with asyncio.timeout(30):
-            while not await cluster.permitted("create", "", "configmaps", world.namespace):  # noqa: ASYNC110
+            while not await cluster.permitted("create", "", "configmaps", scratch.namespace):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
-        async with too_busy_for(client, world.unique("no-seat"), user):
-            await _until_busy(cluster, world)
+        async with too_busy_for(client, scratch.unique("no-seat"), user):
+            await _until_busy(cluster, scratch)
             with pytest.raises(ClusterError, match="429 : Too many requests, please try again later"):
-                await cluster.evict(world.namespace, "p", uid=pod["metadata"]["uid"], dry_run=True)
+                await cluster.evict(scratch.namespace, "p", uid=pod["metadata"]["uid"], dry_run=True)
             manifest = {"metadata": {"name": "patient"}}
-            asked = asyncio.create_task(cluster.create(CONFIG_MAP, manifest, world.namespace))
+            asked = asyncio.create_task(cluster.create(CONFIG_MAP, manifest, scratch.namespace))
             done, _ = await asyncio.wait({asked}, timeout=1)
             assert not done
         assert (await asked)["metadata"]["name"] == "patient"
 
 
-async def _may_do_everything(client: KubeClient, world: World, user: str) -> None:
-    world.own("clusterrolebindings", user)
+async def _may_do_everything(client: KubeClient, scratch: ScratchNamespace, user: str) -> None:
+    scratch.own("clusterrolebindings", user)
     reference = {"apiGroup": RBAC, "kind": "ClusterRole", "name": "cluster-admin"}
     subject = {"apiGroup": RBAC, "kind": "User", "name": user}
     body = {"metadata": {"name": user}, "roleRef": reference, "subjects": [subject]}
     await client.create("clusterrolebindings", body)
 
 
-async def _until_busy(cluster: AdminCluster, world: World) -> None:
+async def _until_busy(cluster: AdminCluster, scratch: ScratchNamespace) -> None:
     """A question that gets no answer in a second is being put off: the new rules have come through."""
     async with asyncio.timeout(60):
         while True:
             try:
-                await asyncio.wait_for(cluster.find(POD, world.namespace), 0.7)
+                await asyncio.wait_for(cluster.find(POD, scratch.namespace), 0.7)
             except TimeoutError:
                 return
             await asyncio.sleep(0.05)
 
 
 async def test_a_watch_from_too_long_ago_begins_anew(
-    control_plane: ControlPlane, world: World, monkeypatch: pytest.MonkeyPatch
+    control_plane: ControlPlane, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """410 Gone, as a status or as the first event: the object is looked at again, nothing fails."""
     cluster = await connect(str(control_plane.kubeconfig), None)
@@ -117,13 +117,13 @@ async def test_a_watch_from_too_long_ago_begins_anew(
         if "watch" in (query or {}) and not late:
             late.append(path)
             query = query | {"resourceVersion": "1"}
-            await world.create("configmaps", {"metadata": {"name": "c"}, "data": {"a": "1"}})
+            await scratch.create("configmaps", {"metadata": {"name": "c"}, "data": {"a": "1"}})
         return await send(method, path, query, *rest)
 
     monkeypatch.setattr(cluster._server, "_send", of_the_first_version)
     try:
         found = await cluster.wait_for(
-            CONFIG_MAP, "c", world.namespace, lambda obj: obj is not None, seconds=20
+            CONFIG_MAP, "c", scratch.namespace, lambda obj: obj is not None, seconds=20
         )
     finally:
         await cluster.close()

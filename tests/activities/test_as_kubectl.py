@@ -22,7 +22,7 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import Kubectl
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 WHO_AM_I = Kind("authentication.k8s.io/v1", "selfsubjectreviews", "SelfSubjectReview", namespaced=False)
 REVIEW = {"apiVersion": WHO_AM_I.api_version, "kind": WHO_AM_I.kind}
@@ -154,10 +154,14 @@ REFUSED = {
 
 @pytest.fixture
 async def case(
-    control_plane: ControlPlane, pki: AdminPki, world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    control_plane: ControlPlane,
+    pki: AdminPki,
+    scratch: ScratchNamespace,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> AsyncIterator[Case]:
     """The service account's token is also what an issuer of OIDC tokens gives."""
-    kubectl = Kubectl(control_plane.kubeconfig, world.namespace, tmp_path)
+    kubectl = Kubectl(control_plane.kubeconfig, scratch.namespace, tmp_path)
     await kubectl("create", "serviceaccount", "ann")
     token = (await kubectl("create", "token", "ann")).strip()
 

@@ -14,58 +14,60 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult
-from tests.support.activity_bench import Bench
-from tests.support.lab.world import World
+from tests.support.activity_harness import ActivityHarness
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 SILENT_SINCE = "2026-01-01T00:00:00.000000Z"
 LATER = "2026-01-01T00:00:10.000000Z"
 
 
 @pytest.fixture
-async def dead(bench: Bench, world: World, client: KubeClient) -> Bench:
+async def dead(harness: ActivityHarness, scratch: ScratchNamespace, client: KubeClient) -> ActivityHarness:
     """A node that says that it is not Ready and renews its lease no more, with the failed pod on it."""
-    node = bench.target.node
+    node = harness.target.node
     lease = {"metadata": {"name": node}, "spec": {"holderIdentity": node, "renewTime": SILENT_SINCE}}
     await client.create("leases", lease, NODE_LEASES)
-    await world.node_says(node, ready=False)
-    pod = await world.pod(bench.target.replica, nodeName=node)
+    await scratch.node_says(node, ready=False)
+    pod = await scratch.pod(harness.target.replica, nodeName=node)
     facts = {"pod_uid": pod["metadata"]["uid"], "node_ready": False, "volume_can_move": True}
-    bench.target = bench.target.model_copy(update={**facts, "node_lease": SILENT_SINCE})
-    await bench.claim()
-    return bench
+    harness.target = harness.target.model_copy(update={**facts, "node_lease": SILENT_SINCE})
+    await harness.claim()
+    return harness
 
 
-async def confirmed(bench: Bench) -> StepResult:
+async def confirmed(harness: ActivityHarness) -> StepResult:
     """Carry it out: ann has said that the machine is off."""
-    input = bench.input(NodeDownInput, by="ann", reason="power is off")
-    return await bench.run(DeadNodeActivities(bench.tools).delete_pod_of_dead_node, input)
+    input = harness.input(NodeDownInput, by="ann", reason="power is off")
+    return await harness.run(DeadNodeActivities(harness.tools).delete_pod_of_dead_node, input)
 
 
-async def failed_pod(bench: Bench) -> Object | None:
-    return await bench.cluster.get(POD, bench.target.replica, bench.target.user_cluster)
+async def failed_pod(harness: ActivityHarness) -> Object | None:
+    return await harness.cluster.get(POD, harness.target.replica, harness.target.user_cluster)
 
 
-async def refused(bench: Bench, words: str) -> None:
+async def refused(harness: ActivityHarness, words: str) -> None:
     """It is refused, and the pod is untouched."""
-    before = await failed_pod(bench)
+    before = await failed_pod(harness)
     with pytest.raises(PreconditionFailed, match=words):
-        await confirmed(bench)
-    found = await failed_pod(bench)
+        await confirmed(harness)
+    found = await failed_pod(harness)
     assert found is not None
     assert before is not None
     assert found["metadata"]["uid"] == before["metadata"]["uid"]
     assert "deletionTimestamp" not in found["metadata"]
 
 
-async def test_the_pod_goes_at_once_and_its_successor_is_waited_for(dead: Bench, world: World) -> None:
+async def test_the_pod_goes_at_once_and_its_successor_is_waited_for(
+    dead: ActivityHarness, scratch: ScratchNamespace
+) -> None:
     """No kubelet is there that could end it: with a grace period it would stand for ever."""
     carrying_out = asyncio.ensure_future(confirmed(dead))
     await dead.cluster.wait_for(
         POD, dead.target.replica, dead.target.user_cluster, lambda pod: pod is None, seconds=30
     )
     assert not carrying_out.done()
-    elsewhere = await world.node("elsewhere")
-    await world.pod(dead.target.replica, nodeName=elsewhere)
+    elsewhere = await scratch.node("elsewhere")
+    await scratch.pod(dead.target.replica, nodeName=elsewhere)
     done = await carrying_out
     assert (
         done.note
@@ -73,25 +75,29 @@ async def test_the_pod_goes_at_once_and_its_successor_is_waited_for(dead: Bench,
     )
 
 
-async def test_the_word_is_void_once_the_lease_moves(dead: Bench) -> None:
+async def test_the_word_is_void_once_the_lease_moves(dead: ActivityHarness) -> None:
     change: list[dict[str, Any]] = [{"op": "replace", "path": "/spec/renewTime", "value": LATER}]
     await dead.cluster.patch(LEASE, dead.target.node, NODE_LEASES, change)
     await refused(dead, "has answered since")
 
 
-async def test_nothing_is_deleted_by_force_on_a_ready_node(dead: Bench, world: World) -> None:
-    await world.node_says(dead.target.node, ready=True)
+async def test_nothing_is_deleted_by_force_on_a_ready_node(
+    dead: ActivityHarness, scratch: ScratchNamespace
+) -> None:
+    await scratch.node_says(dead.target.node, ready=True)
     await refused(dead, "has answered since")
 
 
-async def test_another_node_under_the_name_is_not_the_one_that_was_meant(dead: Bench) -> None:
+async def test_another_node_under_the_name_is_not_the_one_that_was_meant(dead: ActivityHarness) -> None:
     dead.target = dead.target.model_copy(update={"node_uid": "another"})
     await refused(dead, "was re-created")
 
 
-async def test_a_node_that_was_deleted_since_has_not_answered(dead: Bench, world: World) -> None:
+async def test_a_node_that_was_deleted_since_has_not_answered(
+    dead: ActivityHarness, scratch: ScratchNamespace
+) -> None:
     """A cloud deletes the Node of a machine that is gone, often while people still look at the plan."""
-    await world.client.delete("nodes", dead.target.node, "", None)
+    await scratch.client.delete("nodes", dead.target.node, "", None)
     steps = NodeActivities(dead.tools)
     assert "deleted" in (await dead.run(steps.cordon_node, dead.input(StepInput))).note
     dead.target = dead.target.model_copy(update={"volume_to_leave": "pv"})
@@ -99,26 +105,28 @@ async def test_a_node_that_was_deleted_since_has_not_answered(dead: Bench, world
     assert await failed_pod(dead) is None
 
 
-async def test_a_pod_that_has_started_elsewhere_since_the_plan_stays(bench: Bench, world: World) -> None:
+async def test_a_pod_that_has_started_elsewhere_since_the_plan_stays(
+    harness: ActivityHarness, scratch: ScratchNamespace
+) -> None:
     """It had no node while that of its member was deleted, and has kept its uid."""
-    elsewhere = await world.node("elsewhere")
-    pod = await world.pod(bench.target.replica, nodeName=elsewhere)
+    elsewhere = await scratch.node("elsewhere")
+    pod = await scratch.pod(harness.target.replica, nodeName=elsewhere)
     facts = {"pod_uid": pod["metadata"]["uid"], "node_uid": "", "node_ready": False, "volume_to_leave": "pv"}
-    bench.target = bench.target.model_copy(update=facts)
-    await world.client.delete("nodes", bench.target.node, "", None)
-    await bench.claim()
-    await confirmed(bench)
-    found = await failed_pod(bench)
+    harness.target = harness.target.model_copy(update=facts)
+    await scratch.client.delete("nodes", harness.target.node, "", None)
+    await harness.claim()
+    await confirmed(harness)
+    found = await failed_pod(harness)
     assert found is not None
     assert "deletionTimestamp" not in found["metadata"]
 
 
-async def test_a_volume_that_cannot_follow_keeps_its_pod(dead: Bench) -> None:
+async def test_a_volume_that_cannot_follow_keeps_its_pod(dead: ActivityHarness) -> None:
     dead.target = dead.target.model_copy(update={"volume_can_move": False})
     await refused(dead, "bring the node back")
 
 
-async def test_an_attempt_whose_answer_was_lost_leaves_the_successor_alone(dead: Bench) -> None:
+async def test_an_attempt_whose_answer_was_lost_leaves_the_successor_alone(dead: ActivityHarness) -> None:
     uid = "00000000-0000-0000-0000-000000000000"
     successor = await failed_pod(dead)
     dead.target = dead.target.model_copy(update={"pod_uid": uid})
@@ -127,12 +135,12 @@ async def test_an_attempt_whose_answer_was_lost_leaves_the_successor_alone(dead:
 
 
 async def test_a_utility_pod_is_left_to_the_return_of_its_node_on_the_way_back_only(
-    dead: Bench, world: World, monkeypatch: pytest.MonkeyPatch
+    dead: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The way back would never end, and nobody be told; on the way forward a new member must not start beside it."""
     monkeypatch.setattr(utility_pod, "GONE_SECONDS", 0.5)
     steps = utility_pod.UtilityPodActivities(dead.tools)
-    pod = await world.pod(steps.name(dead.target), nodeName=dead.target.node)
+    pod = await scratch.pod(steps.name(dead.target), nodeName=dead.target.node)
     dead.target = dead.target.model_copy(update={"stray_utility_uid": pod["metadata"]["uid"]})
     with pytest.raises(NotYet):
         await dead.run(steps.delete_utility_pod, dead.input(StepInput, Phase.CLEANING))
@@ -140,6 +148,6 @@ async def test_a_utility_pod_is_left_to_the_return_of_its_node_on_the_way_back_o
     assert done.left == [
         f"pod {steps.name(dead.target)} is deleted, but ends only when {dead.target.node} answers again"
     ]
-    await world.node_says(dead.target.node, ready=True)
+    await scratch.node_says(dead.target.node, ready=True)
     with pytest.raises(NotYet):
         await dead.run(steps.delete_utility_pod, dead.input(StepInput, Phase.ROLLING_BACK))

@@ -12,22 +12,22 @@ from replace_etcd.errors import LockLost, RecordGone, RemovalDidNotStart, Unreac
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput, UncordonInput
 from replace_etcd.record.fence import fenced
-from tests.support.activity_bench import SETTINGS, now
+from tests.support.activity_harness import SETTINGS, now
 from tests.support.stored_record import is_cordoned, read, write
 
 
-def undisturbed(bench, kind=StepInput, **changes):
-    input = bench.input(kind, Phase.DRAINING)
+def undisturbed(harness, kind=StepInput, **changes):
+    input = harness.input(kind, Phase.DRAINING)
     return input.model_copy(update={"fence": input.fence.model_copy(update={"unsettled": [], **changes})})
 
 
-async def holder(bench):
-    return (await read(bench))[1].generation
+async def holder(harness):
+    return (await read(harness))[1].generation
 
 
-async def in_a_step(bench, input, block, number=1):
+async def in_a_step(harness, input, block, number=1):
     async def step():
-        async with fenced(bench.tools, input, defer=True) as attempt:
+        async with fenced(harness.tools, input, defer=True) as attempt:
             return await block(attempt)
 
     environment = ActivityEnvironment()
@@ -35,36 +35,36 @@ async def in_a_step(bench, input, block, number=1):
     return await environment.run(step)
 
 
-async def test_there_is_no_lease_before_the_first_change(bench):
-    await bench.claim()
+async def test_there_is_no_lease_before_the_first_change(harness):
+    await harness.claim()
 
     async def changes(attempt):
-        assert await holder(bench) == 1
+        assert await holder(harness) == 1
         await attempt.check_before_change()
-        _, record = await read(bench)
+        _, record = await read(harness)
         assert (record.generation, record.attempt, record.until > now()) == (2, attempt.token, True)
 
-    await in_a_step(bench, undisturbed(bench), changes)
+    await in_a_step(harness, undisturbed(harness), changes)
 
 
-async def test_a_step_without_a_change_still_writes_its_phase(bench):
-    await bench.claim()
-    await bench.run(NodeActivities(bench.tools).uncordon_node, undisturbed(bench, UncordonInput))
-    _, record = await read(bench)
+async def test_a_step_without_a_change_still_writes_its_phase(harness):
+    await harness.claim()
+    await harness.run(NodeActivities(harness.tools).uncordon_node, undisturbed(harness, UncordonInput))
+    _, record = await read(harness)
     assert (record.generation, record.phase) == (2, Phase.DRAINING)
 
 
-async def test_a_wait_in_the_same_phase_leaves_the_record_alone(bench):
-    await bench.claim()
+async def test_a_wait_in_the_same_phase_leaves_the_record_alone(harness):
+    await harness.claim()
 
     async def waits():
-        async with fenced(bench.tools, undisturbed(bench), defer=True, writes_phase=False) as attempt:
+        async with fenced(harness.tools, undisturbed(harness), defer=True, writes_phase=False) as attempt:
             pass
         with pytest.raises(LockLost):  # what is left of it may not take the record later
             await attempt.check_before_change()
 
     await ActivityEnvironment().run(waits)
-    assert await holder(bench) == 1
+    assert await holder(harness) == 1
 
 
 @pytest.mark.parametrize(
@@ -78,9 +78,9 @@ async def test_a_wait_in_the_same_phase_leaves_the_record_alone(bench):
         ({"phase": Phase.HELD}, 1),
     ],
 )
-async def test_after_any_disturbance_the_record_is_taken_before_anything_is_read(bench, changes, number):
-    await bench.claim()
-    assert await in_a_step(bench, undisturbed(bench, **changes), lambda _: holder(bench), number) == 2
+async def test_after_any_disturbance_the_record_is_taken_before_anything_is_read(harness, changes, number):
+    await harness.claim()
+    assert await in_a_step(harness, undisturbed(harness, **changes), lambda _: holder(harness), number) == 2
 
 
 @pytest.mark.parametrize(
@@ -92,29 +92,29 @@ async def test_after_any_disturbance_the_record_is_taken_before_anything_is_read
         {"taken_by_hand": "ann"},
     ],
 )
-async def test_nothing_is_changed_if_another_has_taken_the_record(bench, meanwhile):
-    await bench.claim()
-    await write(bench, **meanwhile)
+async def test_nothing_is_changed_if_another_has_taken_the_record(harness, meanwhile):
+    await harness.claim()
+    await write(harness, **meanwhile)
     with pytest.raises(LockLost):
-        await bench.run(NodeActivities(bench.tools).cordon_node, undisturbed(bench))
-    assert not await is_cordoned(bench)
+        await harness.run(NodeActivities(harness.tools).cordon_node, undisturbed(harness))
+    assert not await is_cordoned(harness)
 
 
-async def test_a_deleted_record_is_created_again_only_by_an_attempt_that_has_read_nothing_yet(bench):
-    await bench.claim()
-    config_map, _ = await read(bench)
-    place = (CONFIG_MAP, SETTINGS.record, bench.target.user_cluster)
-    await bench.cluster.delete(*place, uid=config_map["metadata"]["uid"])
-    input = undisturbed(bench, phase=Phase.CLEANING)
+async def test_a_deleted_record_is_created_again_only_by_an_attempt_that_has_read_nothing_yet(harness):
+    await harness.claim()
+    config_map, _ = await read(harness)
+    place = (CONFIG_MAP, SETTINGS.record, harness.target.user_cluster)
+    await harness.cluster.delete(*place, uid=config_map["metadata"]["uid"])
+    input = undisturbed(harness, phase=Phase.CLEANING)
     with pytest.raises(RecordGone):
-        await in_a_step(bench, input, lambda attempt: attempt.check_before_change())
-    assert await bench.cluster.get(*place) is None
-    assert await in_a_step(bench, input, lambda _: holder(bench), 2) == 2
+        await in_a_step(harness, input, lambda attempt: attempt.check_before_change())
+    assert await harness.cluster.get(*place) is None
+    assert await in_a_step(harness, input, lambda _: holder(harness), 2) == 2
 
 
-async def test_an_attempt_does_not_wait_for_its_own_lease_after_a_lost_answer(bench, monkeypatch):
-    await bench.claim()
-    replace = bench.tools.cluster.replace
+async def test_an_attempt_does_not_wait_for_its_own_lease_after_a_lost_answer(harness, monkeypatch):
+    await harness.claim()
+    replace = harness.tools.cluster.replace
 
     async def unanswered(*arguments):
         await replace(*arguments)
@@ -122,21 +122,21 @@ async def test_an_attempt_does_not_wait_for_its_own_lease_after_a_lost_answer(be
 
     async def tries_twice(attempt):
         with monkeypatch.context() as patch:
-            patch.setattr(bench.tools.cluster, "replace", unanswered)
+            patch.setattr(harness.tools.cluster, "replace", unanswered)
             with pytest.raises(Unreachable):
                 await attempt.check_before_change()
-        _, first = await read(bench)
+        _, first = await read(harness)
         await attempt.check_before_change()
         assert attempt.record.updated_at < first.until
 
-    await in_a_step(bench, undisturbed(bench), tries_twice)
+    await in_a_step(harness, undisturbed(harness), tries_twice)
 
 
 class Sent(Exception):
     """The command that removes the member."""
 
 
-async def remove(bench, monkeypatch, during_the_checks):
+async def remove(harness, monkeypatch, during_the_checks):
     async def must_be_safe(*_):
         await during_the_checks()
         return False
@@ -144,32 +144,32 @@ async def remove(bench, monkeypatch, during_the_checks):
     async def send(*_):
         raise Sent
 
-    steps = EtcdMemberActivities(bench.tools)
+    steps = EtcdMemberActivities(harness.tools)
     monkeypatch.setattr(steps, "_must_be_safe", must_be_safe)
     monkeypatch.setattr(steps._etcd, "run_in_any", send)
-    await bench.claim()
-    await bench.run(steps.remove_member, undisturbed(bench))
+    await harness.claim()
+    await harness.run(steps.remove_member, undisturbed(harness))
 
 
-async def test_the_removal_takes_the_record_after_its_checks_and_before_its_command(bench, monkeypatch):
+async def test_the_removal_takes_the_record_after_its_checks_and_before_its_command(harness, monkeypatch):
     async def has_no_lease():
-        assert await holder(bench) == 1
+        assert await holder(harness) == 1
 
     with pytest.raises(Sent):
-        await remove(bench, monkeypatch, has_no_lease)
-    _, record = await read(bench)
+        await remove(harness, monkeypatch, has_no_lease)
+    _, record = await read(harness)
     assert (record.generation, record.furthest, record.until > now()) == (2, Phase.REMOVING, True)
 
 
-async def test_no_removal_is_sent_if_a_later_order_came_during_the_checks(bench, monkeypatch):
+async def test_no_removal_is_sent_if_a_later_order_came_during_the_checks(harness, monkeypatch):
     with pytest.raises(LockLost):
-        await remove(bench, monkeypatch, lambda: write(bench, generation=3))
+        await remove(harness, monkeypatch, lambda: write(harness, generation=3))
 
 
-async def test_no_removal_is_sent_if_the_record_was_deleted_during_the_checks(bench, monkeypatch):
+async def test_no_removal_is_sent_if_the_record_was_deleted_during_the_checks(harness, monkeypatch):
     async def delete():
-        uid = (await read(bench))[0]["metadata"]["uid"]
-        await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster, uid=uid)
+        uid = (await read(harness))[0]["metadata"]["uid"]
+        await harness.cluster.delete(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster, uid=uid)
 
     with pytest.raises(RemovalDidNotStart):
-        await remove(bench, monkeypatch, delete)
+        await remove(harness, monkeypatch, delete)

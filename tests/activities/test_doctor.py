@@ -14,8 +14,8 @@ from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import IDENTITY, Bench
-from tests.support.lab.world import World
+from tests.support.activity_harness import IDENTITY, ActivityHarness
+from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import worker
 from tests.support.stateful_sets import BITNAMI
 
@@ -23,18 +23,20 @@ __all__ = ["worker"]
 
 
 async def diagnosed(
-    bench: Bench, cluster: AdminCluster, user_cluster: str | None, **settings: object
+    harness: ActivityHarness, cluster: AdminCluster, user_cluster: str | None, **settings: object
 ) -> dict[str, Check]:
-    tools = Toolbox(cluster, Settings.model_validate(settings), IDENTITY, bench.tools.runs)
+    tools = Toolbox(cluster, Settings.model_validate(settings), IDENTITY, harness.tools.runs)
     request = DoctorRequest(user_cluster=user_cluster)
     seen: DoctorResult = await ActivityEnvironment().run(DoctorActivities(tools).diagnose, request)
     assert seen.host
     return {check.name: check for check in seen.checks}
 
 
-async def test_a_worker_that_may_everything(bench: Bench, world: World, tmp_path: Path) -> None:
+async def test_a_worker_that_may_everything(
+    harness: ActivityHarness, scratch: ScratchNamespace, tmp_path: Path
+) -> None:
     seen = await diagnosed(
-        bench, bench.cluster, world.namespace, snapshot_dir=tmp_path, utility_image="etcd-util:1.28"
+        harness, harness.cluster, scratch.namespace, snapshot_dir=tmp_path, utility_image="etcd-util:1.28"
     )
     refused = [check for check in seen.values() if check.verdict is Verdict.REFUSE]
     assert refused == []
@@ -45,12 +47,12 @@ async def test_a_worker_that_may_everything(bench: Bench, world: World, tmp_path
 
 
 async def test_a_worker_without_rights_names_what_is_missing(
-    bench: Bench, world: World, worker: AdminCluster
+    harness: ActivityHarness, scratch: ScratchNamespace, worker: AdminCluster
 ) -> None:
-    seen = await diagnosed(bench, worker, world.namespace, snapshot_dir="/no/such/place")
+    seen = await diagnosed(harness, worker, scratch.namespace, snapshot_dir="/no/such/place")
     for name in (
         "permissions, everywhere",
-        f"permissions, {world.namespace}",
+        f"permissions, {scratch.namespace}",
         "permissions, janitor",
         "stop",
         "user cluster",
@@ -59,44 +61,48 @@ async def test_a_worker_without_rights_names_what_is_missing(
         assert seen[name].verdict is Verdict.REFUSE, name
         assert seen[name].way_out
     assert "patch nodes" in seen["permissions, everywhere"].evidence
-    assert "create pods/exec" in seen[f"permissions, {world.namespace}"].evidence
+    assert "create pods/exec" in seen[f"permissions, {scratch.namespace}"].evidence
     assert seen["utility image"].verdict is Verdict.WARN
 
 
 async def test_a_janitor_that_may_not_find_the_records_is_named(
-    bench: Bench, world: World, worker: AdminCluster
+    harness: ActivityHarness, scratch: ScratchNamespace, worker: AdminCluster
 ) -> None:
-    seen = await diagnosed(bench, worker, None)
+    seen = await diagnosed(harness, worker, None)
     assert "missing: list configmaps (cluster-wide)" in seen["permissions, janitor"].evidence
-    seen = await diagnosed(bench, worker, None, namespaces="a,b")
+    seen = await diagnosed(harness, worker, None, namespaces="a,b")
     assert "get configmaps kube-etcd-replacement (namespace b)" in seen["permissions, janitor"].evidence
-    seen = await diagnosed(bench, worker, None, janitor_interval_seconds=0)
+    seen = await diagnosed(harness, worker, None, janitor_interval_seconds=0)
     assert "permissions, janitor" not in seen
 
 
 @pytest.mark.parametrize("setting", ["stateful_set", "container"])
-async def test_the_only_etcd_is_found_under_other_names(bench: Bench, world: World, setting: str) -> None:
-    seen = await diagnosed(bench, bench.cluster, world.namespace, **{setting: "other"})
+async def test_the_only_etcd_is_found_under_other_names(
+    harness: ActivityHarness, scratch: ScratchNamespace, setting: str
+) -> None:
+    seen = await diagnosed(harness, harness.cluster, scratch.namespace, **{setting: "other"})
     assert seen["etcd"].verdict is Verdict.OK
     assert seen["etcd"].evidence.startswith("StatefulSet kube-etcd, container kube-etcd: etcd, ")
 
 
-async def test_an_image_that_adds_its_member_needs_no_flag(bench: Bench, world: World) -> None:
+async def test_an_image_that_adds_its_member_needs_no_flag(
+    harness: ActivityHarness, scratch: ScratchNamespace
+) -> None:
     made = copy.deepcopy(BITNAMI)
     made["metadata"]["namespace"] = "default"
     made["spec"]["replicas"] = 0
-    created = await bench.cluster.create(STATEFUL_SET, made, "default")
+    created = await harness.cluster.create(STATEFUL_SET, made, "default")
     try:
-        seen = await diagnosed(bench, bench.cluster, "default")
+        seen = await diagnosed(harness, harness.cluster, "default")
     finally:
-        await bench.cluster.delete(
+        await harness.cluster.delete(
             STATEFUL_SET, made["metadata"]["name"], "default", uid=created["metadata"]["uid"]
         )
     assert seen["etcd"].verdict is Verdict.OK
     assert "adds a new member by itself" in seen["etcd"].evidence
 
 
-async def test_a_namespace_without_etcd_is_named(bench: Bench, world: World) -> None:
-    seen = await diagnosed(bench, bench.cluster, "default")
+async def test_a_namespace_without_etcd_is_named(harness: ActivityHarness, scratch: ScratchNamespace) -> None:
+    seen = await diagnosed(harness, harness.cluster, "default")
     assert seen["etcd"].verdict is Verdict.REFUSE
     assert "namespace of the user cluster" in seen["etcd"].way_out

@@ -36,37 +36,37 @@ from replace_etcd.models.steps import StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.support.activity_bench import SETTINGS, Bench, now
+from tests.support.activity_harness import SETTINGS, ActivityHarness, now
 from tests.support.stored_record import is_cordoned, read, write
 
 FURTHEST = [(Phase.SNAPSHOTTING, RemovalDidNotStart), (Phase.REMOVING, OutcomeUnknown)]
 
 
-async def test_an_order_takes_the_record_and_gives_it_up(bench: Bench) -> None:
-    await bench.claim()
-    await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
-    _, record = await read(bench)
+async def test_an_order_takes_the_record_and_gives_it_up(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
+    _, record = await read(harness)
     assert (record.generation, record.phase) == (2, Phase.DRAINING)
     assert record.until <= now()
-    assert await is_cordoned(bench)
+    assert await is_cordoned(harness)
 
 
-async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(bench: Bench) -> None:
-    await bench.claim()
-    early, later = bench.input(StepInput), bench.input(UncordonInput)
-    node = NodeActivities(bench.tools)
-    await bench.run(node.uncordon_node, later)
+async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(harness: ActivityHarness) -> None:
+    await harness.claim()
+    early, later = harness.input(StepInput), harness.input(UncordonInput)
+    node = NodeActivities(harness.tools)
+    await harness.run(node.uncordon_node, later)
     with pytest.raises(LockLost, match="is late"):
-        await bench.run(node.cordon_node, early)
-    assert not await is_cordoned(bench)
+        await harness.run(node.cordon_node, early)
+    assert not await is_cordoned(harness)
 
 
-async def test_a_retry_waits_until_its_twin_can_act_no_more(bench: Bench) -> None:
-    await bench.claim()
+async def test_a_retry_waits_until_its_twin_can_act_no_more(harness: ActivityHarness) -> None:
+    await harness.claim()
     until = now() + timedelta(seconds=2)
-    input = bench.input(StepInput)
-    await write(bench, attempt="the-twin", generation=input.fence.generation, until=until)
-    await bench.run(NodeActivities(bench.tools).cordon_node, input)
+    input = harness.input(StepInput)
+    await write(harness, attempt="the-twin", generation=input.fence.generation, until=until)
+    await harness.run(NodeActivities(harness.tools).cordon_node, input)
     assert now() > until
 
 
@@ -75,26 +75,28 @@ def seeing_ends(input: StepInput, *unsettled: int) -> StepInput:
     return input.model_copy(update={"fence": input.fence.model_copy(update={"unsettled": list(unsettled)})})
 
 
-async def test_an_order_waits_only_for_those_whose_end_the_workflow_has_not_seen(bench: Bench) -> None:
-    await bench.claim()
-    node, first = NodeActivities(bench.tools), seeing_ends(bench.input(StepInput))
-    await bench.run(node.cordon_node, first)
-    _, record = await read(bench)
+async def test_an_order_waits_only_for_those_whose_end_the_workflow_has_not_seen(
+    harness: ActivityHarness,
+) -> None:
+    await harness.claim()
+    node, first = NodeActivities(harness.tools), seeing_ends(harness.input(StepInput))
+    await harness.run(node.cordon_node, first)
+    _, record = await read(harness)
     assert (record.generation, record.until > now()) == (first.fence.generation, True), "no write at its end"
-    await bench.run(node.cordon_node, seeing_ends(bench.input(StepInput)))
+    await harness.run(node.cordon_node, seeing_ends(harness.input(StepInput)))
     assert now() < record.until
 
     until = now() + timedelta(seconds=1)
-    lost = bench.input(StepInput).fence.generation
-    await write(bench, attempt="lost", generation=lost, until=until)
-    await bench.run(node.cordon_node, seeing_ends(bench.input(StepInput), lost))
+    lost = harness.input(StepInput).fence.generation
+    await write(harness, attempt="lost", generation=lost, until=until)
+    await harness.run(node.cordon_node, seeing_ends(harness.input(StepInput), lost))
     assert now() > until
 
 
 async def test_an_order_takes_the_record_as_the_one_before_has_left_it_unless_somebody_wrote_it(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await bench.claim()
+    await harness.claim()
     reads = 0
     read_record = Attempt.read
 
@@ -107,27 +109,27 @@ async def test_an_order_takes_the_record_as_the_one_before_has_left_it_unless_so
 
     async def take_turns() -> None:
         for _ in range(2):
-            attempt = Attempt(bench.tools, bench.input(StepInput))
+            attempt = Attempt(harness.tools, harness.input(StepInput))
             await attempt.begin()
             await attempt.end()
         assert reads == 0
-        await write(bench, taken_by_hand="ann")
+        await write(harness, taken_by_hand="ann")
         with pytest.raises(LockLost, match="ann has taken over"):
-            await Attempt(bench.tools, bench.input(StepInput)).begin()
+            await Attempt(harness.tools, harness.input(StepInput)).begin()
 
     await in_an_activity(take_turns)
 
 
-async def test_nobody_waits_for_an_attempt_that_changes_nothing(bench: Bench) -> None:
+async def test_nobody_waits_for_an_attempt_that_changes_nothing(harness: ActivityHarness) -> None:
     """A worker that is killed during the snapshot."""
-    await bench.claim()
-    input = bench.input(StepInput)
+    await harness.claim()
+    input = harness.input(StepInput)
 
     async def take_turns() -> None:
-        killed, retry = (Attempt(bench.tools, input, changes=False) for _ in range(2))
+        killed, retry = (Attempt(harness.tools, input, changes=False) for _ in range(2))
         await killed.begin()
         await killed.check_before_change()
-        _, record = await read(bench)
+        _, record = await read(harness)
         assert record.until <= now()
         await retry.begin()
         with pytest.raises(LockLost):
@@ -136,15 +138,15 @@ async def test_nobody_waits_for_an_attempt_that_changes_nothing(bench: Bench) ->
     await in_an_activity(take_turns)
 
 
-async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(bench: Bench) -> None:
-    await bench.claim()
-    input = bench.input(StepInput)
-    sleeper = Attempt(bench.tools, input)
+async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(harness: ActivityHarness) -> None:
+    await harness.claim()
+    input = harness.input(StepInput)
+    sleeper = Attempt(harness.tools, input)
 
     async def take_turns() -> None:
         await sleeper.begin()
-        await write(bench, until=now() - timedelta(seconds=1))
-        other = Attempt(bench.tools, input)
+        await write(harness, until=now() - timedelta(seconds=1))
+        other = Attempt(harness.tools, input)
         await other.begin()
         with pytest.raises(LockLost, match="another attempt has the record"):
             await sleeper.check_before_change()
@@ -154,15 +156,15 @@ async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(bench: Be
 
 
 @pytest.mark.parametrize("left", [-5, 60], ids=["suspended", "clock set back"])
-async def test_no_change_of_a_lost_attempt_passes(bench: Bench, left: float) -> None:
+async def test_no_change_of_a_lost_attempt_passes(harness: ActivityHarness, left: float) -> None:
     """Not even those that are checked right after the first one, which has found it out."""
-    await bench.claim()
-    sleeper = Attempt(bench.tools, bench.input(StepInput))
+    await harness.claim()
+    sleeper = Attempt(harness.tools, harness.input(StepInput))
 
     async def act() -> None:
         await sleeper.begin()
         sleeper._until = now() + timedelta(seconds=left)
-        await write(bench, attempt="the-next", until=now() + timedelta(seconds=30))
+        await write(harness, attempt="the-next", until=now() + timedelta(seconds=30))
         checks = (sleeper.check_before_change() for _ in range(3))
         said = await asyncio.gather(*checks, return_exceptions=True)
         assert [type(each) for each in said] == [LockLost] * 3
@@ -170,242 +172,257 @@ async def test_no_change_of_a_lost_attempt_passes(bench: Bench, left: float) -> 
     await in_an_activity(act)
 
 
-async def test_an_attempt_gives_up_its_own_record_and_keeps_what_others_wrote(bench: Bench) -> None:
-    await bench.claim()
-    early, late = (Attempt(bench.tools, bench.input(StepInput)) for _ in range(2))
+async def test_an_attempt_gives_up_its_own_record_and_keeps_what_others_wrote(
+    harness: ActivityHarness,
+) -> None:
+    await harness.claim()
+    early, late = (Attempt(harness.tools, harness.input(StepInput)) for _ in range(2))
 
     async def take_turns() -> None:
         await early.begin()
-        await write(bench, reason="somebody else's words")
+        await write(harness, reason="somebody else's words")
         await early.end()
-        _, record = await read(bench)
+        _, record = await read(harness)
         assert (record.reason, record.until <= now()) == ("somebody else's words", True)
         with pytest.raises(LockLost):
             await early.check_before_change()
         await late.begin()
         await early.end()
-        _, record = await read(bench)
+        _, record = await read(harness)
         assert (record.attempt, record.until > now()) == (late.token, True)
 
     await in_an_activity(take_turns)
 
 
-async def test_what_goes_on_has_no_outcome_any_more(bench: Bench) -> None:
+async def test_what_goes_on_has_no_outcome_any_more(harness: ActivityHarness) -> None:
     """A reset of a run that was abandoned: the janitor would take it for concluded, whatever became of it."""
-    await bench.claim()
-    await write(bench, outcome=Outcome.LEFT_INCOMPLETE)
-    await in_an_activity(Attempt(bench.tools, bench.input(StepInput)).begin)
-    assert (await read(bench))[1].outcome is None
+    await harness.claim()
+    await write(harness, outcome=Outcome.LEFT_INCOMPLETE)
+    await in_an_activity(Attempt(harness.tools, harness.input(StepInput)).begin)
+    assert (await read(harness))[1].outcome is None
 
 
-async def test_the_phase_is_written_before_the_change_that_it_announces(bench: Bench) -> None:
-    await bench.claim()
-    attempt = Attempt(bench.tools, bench.input(StepInput, Phase.DRAINING))
+async def test_the_phase_is_written_before_the_change_that_it_announces(harness: ActivityHarness) -> None:
+    await harness.claim()
+    attempt = Attempt(harness.tools, harness.input(StepInput, Phase.DRAINING))
 
     async def announce() -> None:
         await attempt.begin()
         await attempt.check_before_change(Phase.REMOVING)
-        _, record = await read(bench)
+        _, record = await read(harness)
         assert record.phase is Phase.REMOVING
 
     await in_an_activity(announce)
 
 
-async def test_settling_a_removal_is_idempotent_and_keeps_the_phase(bench: Bench) -> None:
+async def test_settling_a_removal_is_idempotent_and_keeps_the_phase(harness: ActivityHarness) -> None:
     """A first attempt whose answer was lost must not make the second one forget the removal."""
-    await bench.claim()
-    await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
-    members = EtcdMemberActivities(bench.tools)
-    input = bench.input(StepInput, Phase.DRAINING)
+    await harness.claim()
+    await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
+    members = EtcdMemberActivities(harness.tools)
+    input = harness.input(StepInput, Phase.DRAINING)
     for _ in range(2):
-        assert (await bench.run(members.settle_removal, input)).may_be_sent
-    assert (await read(bench))[1].phase is Phase.REMOVING
+        assert (await harness.run(members.settle_removal, input)).may_be_sent
+    assert (await read(harness))[1].phase is Phase.REMOVING
 
 
 async def test_a_question_that_had_no_turn_settles_nothing(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Else a busy worker would hold a replacement that has a way back."""
-    await bench.claim()
-    await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
-    members = EtcdMemberActivities(bench.tools)
+    await harness.claim()
+    await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
+    members = EtcdMemberActivities(harness.tools)
 
     async def busy(*_: object, **__: object) -> None:
         raise NotSent("the command was not sent")
 
     monkeypatch.setattr(members._survivors, "run", busy)
     with pytest.raises(NotSent):
-        await bench.run(members.settle_removal, bench.input(StepInput, Phase.DRAINING))
-    _, record = await read(bench)
+        await harness.run(members.settle_removal, harness.input(StepInput, Phase.DRAINING))
+    _, record = await read(harness)
     assert (record.attempt, record.phase) == ("", Phase.REMOVING), "the next attempt need not wait"
 
 
-async def test_asking_whether_a_removal_was_sent_is_no_sign_of_one(bench: Bench) -> None:
+async def test_asking_whether_a_removal_was_sent_is_no_sign_of_one(harness: ActivityHarness) -> None:
     """Else a run that is reset to somewhere on its way back would take itself for one that forgot a removal."""
-    await bench.claim()
-    await write(bench, phase=Phase.SNAPSHOTTING, furthest=Phase.SNAPSHOTTING)
-    input = bench.input(StepInput, Phase.REMOVING)
+    await harness.claim()
+    await write(harness, phase=Phase.SNAPSHOTTING, furthest=Phase.SNAPSHOTTING)
+    input = harness.input(StepInput, Phase.REMOVING)
     for _ in range(2):
-        assert not (await bench.run(EtcdMemberActivities(bench.tools).settle_removal, input)).may_be_sent
-    assert (await read(bench))[1].furthest is Phase.SNAPSHOTTING
+        assert not (await harness.run(EtcdMemberActivities(harness.tools).settle_removal, input)).may_be_sent
+    assert (await read(harness))[1].furthest is Phase.SNAPSHOTTING
 
 
-async def test_the_record_names_the_node_of_the_latest_plan(bench: Bench) -> None:
+async def test_the_record_names_the_node_of_the_latest_plan(harness: ActivityHarness) -> None:
     """The pod of a dead node comes up on another one: it is that one which is to be given up."""
-    await bench.claim()
-    input = bench.input(StepInput)
+    await harness.claim()
+    input = harness.input(StepInput)
     elsewhere = input.model_copy(update={"target": input.target.model_copy(update={"node": "elsewhere"})})
-    await in_an_activity(Attempt(bench.tools, elsewhere).begin)
-    _, record = await read(bench)
+    await in_an_activity(Attempt(harness.tools, elsewhere).begin)
+    _, record = await read(harness)
     assert record.target is not None
     assert (record.node, record.target.node) == ("elsewhere", "elsewhere")
 
 
-async def test_without_the_record_a_removal_may_have_been_sent(bench: Bench) -> None:
-    input = bench.input(StepInput, Phase.REMOVING)
-    assert (await bench.run(EtcdMemberActivities(bench.tools).settle_removal, input)).may_be_sent
+async def test_without_the_record_a_removal_may_have_been_sent(harness: ActivityHarness) -> None:
+    input = harness.input(StepInput, Phase.REMOVING)
+    assert (await harness.run(EtcdMemberActivities(harness.tools).settle_removal, input)).may_be_sent
 
 
-async def test_no_order_lowers_the_phase_past_the_removal(bench: Bench) -> None:
-    await bench.claim()
-    await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
-    await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
-    assert (await read(bench))[1].phase is Phase.REMOVING
+async def test_no_order_lowers_the_phase_past_the_removal(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
+    await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
+    assert (await read(harness))[1].phase is Phase.REMOVING
 
 
-async def test_a_reset_to_before_the_removal_does_not_forget_it(bench: Bench) -> None:
-    await bench.claim()
-    await write(bench, phase=Phase.CLEANING, furthest=Phase.CLEANING)
-    bench.runs.newest["the-reset"] = True
+async def test_a_reset_to_before_the_removal_does_not_forget_it(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await write(harness, phase=Phase.CLEANING, furthest=Phase.CLEANING)
+    harness.runs.newest["the-reset"] = True
     for phase in (Phase.DRAINING, Phase.ROLLING_BACK):
-        reset = UncordonInput(target=bench.target, fence=bench.fence(9, phase, run_id="the-reset"))
+        reset = UncordonInput(target=harness.target, fence=harness.fence(9, phase, run_id="the-reset"))
         with pytest.raises(RemovalForgotten):
-            await bench.run(NodeActivities(bench.tools).uncordon_node, reset)
+            await harness.run(NodeActivities(harness.tools).uncordon_node, reset)
 
 
-async def test_a_reset_can_ask_what_became_of_the_removal(bench: Bench) -> None:
+async def test_a_reset_can_ask_what_became_of_the_removal(harness: ActivityHarness) -> None:
     """Else it could neither go back nor rest."""
-    await bench.claim()
-    await write(bench, phase=Phase.REMOVING, furthest=Phase.REMOVING)
-    bench.runs.newest["the-reset"] = True
-    asking = StepInput(target=bench.target, fence=bench.fence(9, Phase.REMOVING, run_id="the-reset"))
-    settled = await bench.run(EtcdMemberActivities(bench.tools).settle_removal, asking)
+    await harness.claim()
+    await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
+    harness.runs.newest["the-reset"] = True
+    asking = StepInput(target=harness.target, fence=harness.fence(9, Phase.REMOVING, run_id="the-reset"))
+    settled = await harness.run(EtcdMemberActivities(harness.tools).settle_removal, asking)
     assert settled.may_be_sent  # there are no survivors here to say that it is lost
 
 
-async def test_the_newest_run_of_a_chain_counts_however_late_the_other_wrote(bench: Bench) -> None:
+async def test_the_newest_run_of_a_chain_counts_however_late_the_other_wrote(
+    harness: ActivityHarness,
+) -> None:
     """An activity of the run that was reset may write until it hears of its end."""
-    await bench.claim()
-    reset = StepInput(target=bench.target, fence=bench.fence(9, Phase.DRAINING, run_id="the-reset"))
-    bench.runs.newest["the-reset"] = True
-    await write(bench, updated_at=now() + timedelta(seconds=60))
-    await bench.run(NodeActivities(bench.tools).cordon_node, reset)
-    assert (await read(bench))[1].run_id == "the-reset"
+    await harness.claim()
+    reset = StepInput(target=harness.target, fence=harness.fence(9, Phase.DRAINING, run_id="the-reset"))
+    harness.runs.newest["the-reset"] = True
+    await write(harness, updated_at=now() + timedelta(seconds=60))
+    await harness.run(NodeActivities(harness.tools).cordon_node, reset)
+    assert (await read(harness))[1].run_id == "the-reset"
 
 
-async def test_a_run_that_was_reset_is_late_however_new_its_order_is(bench: Bench) -> None:
-    await bench.claim()
-    await write(bench, run_id="the-reset", updated_at=now() - timedelta(seconds=60))
-    bench.runs.newest[bench.run_id] = False
+async def test_a_run_that_was_reset_is_late_however_new_its_order_is(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await write(harness, run_id="the-reset", updated_at=now() - timedelta(seconds=60))
+    harness.runs.newest[harness.run_id] = False
     with pytest.raises(LockLost, match="is late"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
+        await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
 
 
-async def test_an_older_attempt_does_not_take_the_record_from_a_newer_one(bench: Bench) -> None:
-    await bench.claim()
-    input = bench.input(StepInput)
+async def test_an_older_attempt_does_not_take_the_record_from_a_newer_one(harness: ActivityHarness) -> None:
+    await harness.claim()
+    input = harness.input(StepInput)
     newer = {"attempt": "the-newer", "attempt_number": 2, "generation": input.fence.generation}
-    await write(bench, until=now() - timedelta(seconds=1), **newer)
+    await write(harness, until=now() - timedelta(seconds=1), **newer)
     with pytest.raises(LockLost, match="is late"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, input)
+        await harness.run(NodeActivities(harness.tools).cordon_node, input)
 
 
-async def test_the_node_is_given_back_where_the_namespace_is_gone(bench: Bench) -> None:
-    await bench.claim()
-    node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.input(StepInput))
-    bench.target = bench.target.model_copy(update={"user_cluster": "no-such-namespace"})
+async def test_the_node_is_given_back_where_the_namespace_is_gone(harness: ActivityHarness) -> None:
+    await harness.claim()
+    node = NodeActivities(harness.tools)
+    await harness.run(node.cordon_node, harness.input(StepInput))
+    harness.target = harness.target.model_copy(update={"user_cluster": "no-such-namespace"})
     holder = {
         "op": "add",
         "path": "/metadata/annotations/replace-etcd~1cordon.no-such-namespace",
         "value": "cordoned",
     }
-    found = await bench.cluster.get(NODE, bench.target.node)
+    found = await harness.cluster.get(NODE, harness.target.node)
     assert found is not None
     mine = next(key for key in found["metadata"]["annotations"] if key.startswith("replace-etcd/"))
     gone = {"op": "remove", "path": f"/metadata/annotations/{mine.replace('/', '~1')}"}
-    await bench.cluster.patch(NODE, bench.target.node, None, [holder, gone])
-    await bench.run(node.uncordon_node, bench.input(UncordonInput, Phase.ROLLING_BACK))
-    assert not await is_cordoned(bench)
+    await harness.cluster.patch(NODE, harness.target.node, None, [holder, gone])
+    await harness.run(node.uncordon_node, harness.input(UncordonInput, Phase.ROLLING_BACK))
+    assert not await is_cordoned(harness)
 
 
-async def test_a_second_replacement_cannot_claim_the_record(bench: Bench) -> None:
-    await bench.claim()
-    other = StepInput(target=bench.target, fence=bench.fence(1, first_run_id="another", run_id="another"))
+async def test_a_second_replacement_cannot_claim_the_record(harness: ActivityHarness) -> None:
+    await harness.claim()
+    other = StepInput(target=harness.target, fence=harness.fence(1, first_run_id="another", run_id="another"))
     with pytest.raises(LockLost, match="another replacement is under way"):
-        await bench.run(RecordActivities(bench.tools).claim_replacement_record, other)
+        await harness.run(RecordActivities(harness.tools).claim_replacement_record, other)
 
 
-async def test_the_same_workflow_id_on_another_temporal_is_another_replacement(bench: Bench) -> None:
-    await bench.claim()
-    elsewhere = Toolbox(bench.cluster, SETTINGS, TemporalIdentity("temporal-2", "default"), bench.runs)
+async def test_the_same_workflow_id_on_another_temporal_is_another_replacement(
+    harness: ActivityHarness,
+) -> None:
+    await harness.claim()
+    elsewhere = Toolbox(harness.cluster, SETTINGS, TemporalIdentity("temporal-2", "default"), harness.runs)
     with pytest.raises(LockLost):
-        await bench.run(NodeActivities(elsewhere).cordon_node, bench.input(StepInput))
-    assert not await is_cordoned(bench)
+        await harness.run(NodeActivities(elsewhere).cordon_node, harness.input(StepInput))
+    assert not await is_cordoned(harness)
 
 
-async def test_a_replacement_goes_on_where_the_workers_token_may_read_less(bench: Bench) -> None:
+async def test_a_replacement_goes_on_where_the_workers_token_may_read_less(harness: ActivityHarness) -> None:
     """Such a token does not tell the cluster's id, only that of the namespace."""
-    await bench.claim()
-    narrow = Toolbox(bench.cluster, SETTINGS, TemporalIdentity("namespace 7f3a", "default"), bench.runs)
-    await bench.run(RecordActivities(narrow).claim_replacement_record, bench.input(StepInput))
-    await bench.run(NodeActivities(narrow).cordon_node, bench.input(StepInput))
-    assert await is_cordoned(bench)
+    await harness.claim()
+    narrow = Toolbox(harness.cluster, SETTINGS, TemporalIdentity("namespace 7f3a", "default"), harness.runs)
+    await harness.run(RecordActivities(narrow).claim_replacement_record, harness.input(StepInput))
+    await harness.run(NodeActivities(narrow).cordon_node, harness.input(StepInput))
+    assert await is_cordoned(harness)
 
 
-async def test_a_record_is_taken_over_by_the_run_whose_plan_names_it(bench: Bench) -> None:
+async def test_a_record_is_taken_over_by_the_run_whose_plan_names_it(harness: ActivityHarness) -> None:
     """It keeps what no state can tell, and names the runs whose record it takes over."""
-    await bench.claim()
+    await harness.claim()
     backup = Backup(manifest={"spec": {"minAvailable": 2}})
     await write(
-        bench, furthest=Phase.CLEANING, backup=backup, new_member_id="b2", outcome=Outcome.LEFT_INCOMPLETE
+        harness, furthest=Phase.CLEANING, backup=backup, new_member_id="b2", outcome=Outcome.LEFT_INCOMPLETE
     )
-    next_run = bench.fence(1, first_run_id="another", run_id="another", previous_run_ids=[bench.run_id])
-    await bench.run(
-        RecordActivities(bench.tools).claim_replacement_record, StepInput(target=bench.target, fence=next_run)
+    next_run = harness.fence(1, first_run_id="another", run_id="another", previous_run_ids=[harness.run_id])
+    await harness.run(
+        RecordActivities(harness.tools).claim_replacement_record,
+        StepInput(target=harness.target, fence=next_run),
     )
-    _, record = await read(bench)
-    assert (record.first_run_id, record.previous_run_ids, record.outcome) == ("another", [bench.run_id], None)
+    _, record = await read(harness)
+    assert (record.first_run_id, record.previous_run_ids, record.outcome) == (
+        "another",
+        [harness.run_id],
+        None,
+    )
     assert (record.furthest, record.backup, record.new_member_id) == (Phase.CLEANING, backup, "b2")
 
 
-async def test_a_record_that_the_plan_did_not_see_is_not_taken_over(bench: Bench) -> None:
-    await bench.claim()
-    await write(bench, outcome=Outcome.LEFT_INCOMPLETE)
-    other = StepInput(target=bench.target, fence=bench.fence(1, first_run_id="another", run_id="another"))
+async def test_a_record_that_the_plan_did_not_see_is_not_taken_over(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await write(harness, outcome=Outcome.LEFT_INCOMPLETE)
+    other = StepInput(target=harness.target, fence=harness.fence(1, first_run_id="another", run_id="another"))
     with pytest.raises(LockLost, match="another replacement"):
-        await bench.run(RecordActivities(bench.tools).claim_replacement_record, other)
+        await harness.run(RecordActivities(harness.tools).claim_replacement_record, other)
 
 
-async def test_claiming_twice_is_claiming_once(bench: Bench) -> None:
-    await bench.claim()
-    await bench.claim()
+async def test_claiming_twice_is_claiming_once(harness: ActivityHarness) -> None:
+    """The second claim succeeds, and leaves the ConfigMap as it is: the same UID, resourceVersion and content."""
+    await harness.claim()
+    await write(harness, furthest=Phase.CLEANING, new_member_id="b2")
+    before = await read(harness)
+    await harness.claim()
+    assert await read(harness) == before
 
 
-async def test_a_forward_step_gives_up_where_the_record_is_gone(bench: Bench) -> None:
+async def test_a_forward_step_gives_up_where_the_record_is_gone(harness: ActivityHarness) -> None:
     with pytest.raises(PreconditionFailed, match="somebody deleted the record"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput))
+        await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput))
 
 
-async def test_a_compensation_writes_the_record_again_where_it_is_gone(bench: Bench) -> None:
-    await bench.claim()
-    node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.input(StepInput))
-    config_map, _ = await read(bench)
+async def test_a_compensation_writes_the_record_again_where_it_is_gone(harness: ActivityHarness) -> None:
+    await harness.claim()
+    node = NodeActivities(harness.tools)
+    await harness.run(node.cordon_node, harness.input(StepInput))
+    config_map, _ = await read(harness)
     metadata = config_map["metadata"]
-    await bench.cluster.delete(CONFIG_MAP, metadata["name"], metadata["namespace"], uid=metadata["uid"])
-    await bench.run(node.uncordon_node, bench.input(UncordonInput, Phase.ROLLING_BACK))
-    assert not await is_cordoned(bench)
+    await harness.cluster.delete(CONFIG_MAP, metadata["name"], metadata["namespace"], uid=metadata["uid"])
+    await harness.run(node.uncordon_node, harness.input(UncordonInput, Phase.ROLLING_BACK))
+    assert not await is_cordoned(harness)
 
 
 @pytest.mark.parametrize(
@@ -413,118 +430,122 @@ async def test_a_compensation_writes_the_record_again_where_it_is_gone(bench: Be
     [(Chain.CLOSED, LockLost), (Chain.SUCCEEDED_BY, LockLost), (Chain.UNKNOWN, NotYet)],
 )
 async def test_a_record_that_went_last_is_not_written_again(
-    bench: Bench, chain: Chain, refusal: type[Exception]
+    harness: ActivityHarness, chain: Chain, refusal: type[Exception]
 ) -> None:
     """A frozen worker wakes up when its run has ended: no record and no cordon come back."""
-    bench.runs.states[bench.run_id] = chain
+    harness.runs.states[harness.run_id] = chain
     with pytest.raises(refusal):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.CLEANING))
-    assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster) is None
-    assert not await is_cordoned(bench)
+        await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.CLEANING))
+    assert await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster) is None
+    assert not await is_cordoned(harness)
 
 
-async def test_deleting_the_record_comes_last_and_is_idempotent(bench: Bench) -> None:
-    await bench.claim()
-    record = RecordActivities(bench.tools)
-    input = bench.input(StepInput, Phase.VERIFYING)
-    await bench.run(record.delete_replacement_record, input)
-    await bench.run(record.delete_replacement_record, input)
-    assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster) is None
+async def test_deleting_the_record_comes_last_and_is_idempotent(harness: ActivityHarness) -> None:
+    await harness.claim()
+    record = RecordActivities(harness.tools)
+    input = harness.input(StepInput, Phase.VERIFYING)
+    await harness.run(record.delete_replacement_record, input)
+    await harness.run(record.delete_replacement_record, input)
+    assert await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster) is None
 
 
-def the_reset(bench: Bench, **changes: object) -> UncordonInput:
+def the_reset(harness: ActivityHarness, **changes: object) -> UncordonInput:
     """An order to go back, of a run that is a reset of the one that has the record."""
-    bench.runs.newest["the-reset"] = True
-    fence = bench.fence(9, Phase.ROLLING_BACK, run_id="the-reset", **changes)
-    return UncordonInput(target=bench.target, fence=fence)
+    harness.runs.newest["the-reset"] = True
+    fence = harness.fence(9, Phase.ROLLING_BACK, run_id="the-reset", **changes)
+    return UncordonInput(target=harness.target, fence=fence)
 
 
 @pytest.mark.parametrize("recorded", [True, False])
 async def test_a_reset_puts_nothing_back_before_it_knows_all_that_was_begun(
-    bench: Bench, recorded: bool
+    harness: ActivityHarness, recorded: bool
 ) -> None:
     """Not even where the record is gone; and nothing in it is written over by the pins of the reset."""
     if recorded:
-        await bench.claim()
-        before = await read(bench)
-    input = the_reset(bench, restores_all_changes=False)
+        await harness.claim()
+        before = await read(harness)
+    input = the_reset(harness, restores_all_changes=False)
     with pytest.raises(EarlierChangesUnknown, match="may have changed more than this one knows"):
-        await bench.run(NodeActivities(bench.tools).uncordon_node, input)
+        await harness.run(NodeActivities(harness.tools).uncordon_node, input)
     with pytest.raises(EarlierChangesUnknown):
-        await bench.run(RecordActivities(bench.tools).delete_replacement_record, input)
+        await harness.run(RecordActivities(harness.tools).delete_replacement_record, input)
     if recorded:
-        assert await read(bench) == before
-        await bench.run(NodeActivities(bench.tools).uncordon_node, the_reset(bench))
+        assert await read(harness) == before
+        await harness.run(NodeActivities(harness.tools).uncordon_node, the_reset(harness))
     else:
-        assert await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster) is None
+        assert await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster) is None
 
 
-async def test_a_reset_gives_up_every_node_that_the_user_cluster_has(bench: Bench) -> None:
+async def test_a_reset_gives_up_every_node_that_the_user_cluster_has(harness: ActivityHarness) -> None:
     """Its pod has moved from the node of a run that was reset; what others hold stays theirs."""
-    await bench.claim()
-    node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.input(StepInput, Phase.DRAINING))
-    there = bench.target.model_copy(update={"node": "node-of-before", "node_uid": "uid-of-before"})
-    input = the_reset(bench).model_copy(update={"target": there})
-    own = bench.input(UncordonInput, Phase.ROLLING_BACK).model_copy(update={"target": there})
-    await bench.run(node.uncordon_node, own)
-    assert await is_cordoned(bench)
-    done = await bench.run(node.uncordon_node, input)
-    assert done.note.endswith(f"{bench.target.node} was released, too")
-    assert not await is_cordoned(bench)
+    await harness.claim()
+    node = NodeActivities(harness.tools)
+    await harness.run(node.cordon_node, harness.input(StepInput, Phase.DRAINING))
+    there = harness.target.model_copy(update={"node": "node-of-before", "node_uid": "uid-of-before"})
+    input = the_reset(harness).model_copy(update={"target": there})
+    own = harness.input(UncordonInput, Phase.ROLLING_BACK).model_copy(update={"target": there})
+    await harness.run(node.uncordon_node, own)
+    assert await is_cordoned(harness)
+    done = await harness.run(node.uncordon_node, input)
+    assert done.note.endswith(f"{harness.target.node} was released, too")
+    assert not await is_cordoned(harness)
 
 
 async def test_a_further_node_that_takes_no_patch_does_not_keep_the_rest_from_going_back(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refused(*_: object) -> None:
         raise Forbidden(403, "Forbidden", "a webhook says no")
 
-    await bench.claim()
-    node = NodeActivities(bench.tools)
-    await bench.run(node.cordon_node, bench.input(StepInput, Phase.DRAINING))
+    await harness.claim()
+    node = NodeActivities(harness.tools)
+    await harness.run(node.cordon_node, harness.input(StepInput, Phase.DRAINING))
     monkeypatch.setattr(node_activities, "release_node", refused)
-    elsewhere = bench.target.model_copy(update={"node": "node-of-before"})
-    input = the_reset(bench).model_copy(update={"target": elsewhere})
-    done = await bench.run(node.uncordon_node, input)
-    assert f"{bench.target.node} could not be released: 403 Forbidden: a webhook says no" in done.note
+    elsewhere = harness.target.model_copy(update={"node": "node-of-before"})
+    input = the_reset(harness).model_copy(update={"target": elsewhere})
+    done = await harness.run(node.uncordon_node, input)
+    assert f"{harness.target.node} could not be released: 403 Forbidden: a webhook says no" in done.note
 
 
-async def test_a_reset_recalls_the_pins_by_which_something_was_begun(bench: Bench) -> None:
+async def test_a_reset_recalls_the_pins_by_which_something_was_begun(harness: ActivityHarness) -> None:
     """A pod that moved was evicted from another node than the one that the reset knows."""
-    recall = EtcdMemberActivities(bench.tools).recall_what_was_begun
-    input = the_reset(bench)
-    await bench.claim()
-    moved = bench.target.model_copy(update={"node": "another"})
-    await write(bench, target=moved, furthest=Phase.DRAINING)
-    assert (await bench.run(recall, input)).target == moved
-    await write(bench, target=None)
-    assert (await bench.run(recall, input)).target == bench.target, "a record of an older release"
+    recall = EtcdMemberActivities(harness.tools).recall_what_was_begun
+    input = the_reset(harness)
+    await harness.claim()
+    moved = harness.target.model_copy(update={"node": "another"})
+    await write(harness, target=moved, furthest=Phase.DRAINING)
+    assert (await harness.run(recall, input)).target == moved
+    await write(harness, target=None)
+    assert (await harness.run(recall, input)).target == harness.target, "a record of an older release"
 
 
-async def test_a_reset_that_recalls_a_removal_has_no_way_back(bench: Bench) -> None:
+async def test_a_reset_that_recalls_a_removal_has_no_way_back(harness: ActivityHarness) -> None:
     """Not even where an order of a hold, which passes the fence, has made the record the reset's own."""
-    await bench.claim()
-    await write(bench, furthest=Phase.REMOVING, run_id="the-reset")
-    recalled = await bench.run(EtcdMemberActivities(bench.tools).recall_what_was_begun, the_reset(bench))
+    await harness.claim()
+    await write(harness, furthest=Phase.REMOVING, run_id="the-reset")
+    recalled = await harness.run(
+        EtcdMemberActivities(harness.tools).recall_what_was_begun, the_reset(harness)
+    )
     assert (recalled.can_roll_back, recalled.furthest) == (False, Phase.REMOVING)
 
 
-async def test_a_record_that_says_past_the_removal_needs_no_survivors_word(bench: Bench) -> None:
-    await bench.claim()
-    await write(bench, furthest=Phase.CLEANING)
-    recalled = await bench.run(EtcdMemberActivities(bench.tools).recall_what_was_begun, the_reset(bench))
+async def test_a_record_that_says_past_the_removal_needs_no_survivors_word(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await write(harness, furthest=Phase.CLEANING)
+    recalled = await harness.run(
+        EtcdMemberActivities(harness.tools).recall_what_was_begun, the_reset(harness)
+    )
     assert (recalled.can_roll_back, recalled.is_removed) == (False, True)
 
 
-async def test_somebody_elses_record_is_nothing_to_recall(bench: Bench) -> None:
-    recall = EtcdMemberActivities(bench.tools).recall_what_was_begun
-    await bench.claim()
+async def test_somebody_elses_record_is_nothing_to_recall(harness: ActivityHarness) -> None:
+    recall = EtcdMemberActivities(harness.tools).recall_what_was_begun
+    await harness.claim()
     with pytest.raises(LockLost, match="belongs to"):
-        await bench.run(recall, the_reset(bench, first_run_id="another"))
-    await write(bench, taken_by_hand="ann")
+        await harness.run(recall, the_reset(harness, first_run_id="another"))
+    await write(harness, taken_by_hand="ann")
     with pytest.raises(LockLost, match="ann"):
-        await bench.run(recall, the_reset(bench))
+        await harness.run(recall, the_reset(harness))
 
 
 async def in_an_activity(block: object) -> None:
@@ -535,13 +556,13 @@ async def in_an_activity(block: object) -> None:
 
 @pytest.mark.parametrize("answered", [True, False])
 async def test_a_step_that_is_stopped_between_its_changes_gives_the_record_up_at_once(
-    bench: Bench, answered: bool
+    harness: ActivityHarness, answered: bool
 ) -> None:
     """One whose last change has no answer yet keeps it, until that change can take effect no more."""
-    await bench.claim()
+    await harness.claim()
 
     async def stopped() -> None:
-        async with fenced(bench.tools, bench.input(StepInput)) as attempt:
+        async with fenced(harness.tools, harness.input(StepInput)) as attempt:
             await attempt.check_before_change()
             if answered:
                 attempt.settled()
@@ -549,83 +570,83 @@ async def test_a_step_that_is_stopped_between_its_changes_gives_the_record_up_at
 
     with pytest.raises(asyncio.CancelledError):
         await in_an_activity(stopped)
-    _, record = await read(bench)
+    _, record = await read(harness)
     assert (record.until <= now()) is answered
 
 
-async def test_a_patch_that_has_its_answer_is_not_under_way_any_more(bench: Bench) -> None:
+async def test_a_patch_that_has_its_answer_is_not_under_way_any_more(harness: ActivityHarness) -> None:
     """What is stopped behind it, like the guard of a hold, gives the record up, and the next order need not wait."""
-    await bench.claim()
+    await harness.claim()
 
     async def stopped() -> None:
-        async with fenced(bench.tools, bench.input(StepInput)) as attempt:
+        async with fenced(harness.tools, harness.input(StepInput)) as attempt:
             cordoned = [{"op": "add", "path": "/spec/unschedulable", "value": True}]
             await guarded_patch(
-                bench.tools, attempt, NODE, bench.target.node, None, change=lambda _: cordoned
+                harness.tools, attempt, NODE, harness.target.node, None, change=lambda _: cordoned
             )
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
         await in_an_activity(stopped)
-    assert await is_cordoned(bench)
-    assert (await read(bench))[1].until <= now()
+    assert await is_cordoned(harness)
+    assert (await read(harness))[1].until <= now()
 
 
-async def take_by_hand(bench: Bench) -> None:
+async def take_by_hand(harness: ActivityHarness) -> None:
     """What the words of the record tell a person to do first."""
-    name, namespace = SETTINGS.record, bench.target.user_cluster
+    name, namespace = SETTINGS.record, harness.target.user_cluster
     taken = {"op": "add", "path": f"/data/{TAKEN_BY_HAND}", "value": "ann"}
-    await bench.cluster.patch(CONFIG_MAP, name, namespace, [taken])
+    await harness.cluster.patch(CONFIG_MAP, name, namespace, [taken])
 
 
 async def test_a_record_that_a_person_has_taken_lets_no_order_change_anything(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await bench.claim()
-    input = bench.input(StepInput)
-    under_way = Attempt(bench.tools, input)
+    await harness.claim()
+    input = harness.input(StepInput)
+    under_way = Attempt(harness.tools, input)
 
     async def taken_in_the_middle() -> None:
         await under_way.begin()
-        await take_by_hand(bench)
+        await take_by_hand(harness)
         with pytest.raises(LockLost, match="ann has taken"):
             await under_way.check_before_change()
         await under_way.end()
 
     await ActivityEnvironment().run(taken_in_the_middle)
     with pytest.raises(LockLost, match="ann has taken"):
-        await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput))
-    assert not await is_cordoned(bench)
-    assert (await read(bench))[1].taken_by_hand == "ann"
+        await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput))
+    assert not await is_cordoned(harness)
+    assert (await read(harness))[1].taken_by_hand == "ann"
 
 
-async def test_a_record_that_a_person_has_taken_cannot_be_claimed(bench: Bench) -> None:
-    await bench.claim()
-    await take_by_hand(bench)
+async def test_a_record_that_a_person_has_taken_cannot_be_claimed(harness: ActivityHarness) -> None:
+    await harness.claim()
+    await take_by_hand(harness)
     with pytest.raises(LockLost, match="ann has taken"):
-        await bench.claim()
-    next_run = bench.fence(1, first_run_id="another", run_id="another")
+        await harness.claim()
+    next_run = harness.fence(1, first_run_id="another", run_id="another")
     input = StepInput(
-        target=bench.target, fence=next_run.model_copy(update={"previous_run_ids": [bench.run_id]})
+        target=harness.target, fence=next_run.model_copy(update={"previous_run_ids": [harness.run_id]})
     )
     with pytest.raises(LockLost, match="ann has taken"):
-        await bench.run(RecordActivities(bench.tools).claim_replacement_record, input)
+        await harness.run(RecordActivities(harness.tools).claim_replacement_record, input)
 
 
-async def test_a_first_removal_whose_record_is_gone_was_certainly_not_sent(bench: Bench) -> None:
+async def test_a_first_removal_whose_record_is_gone_was_certainly_not_sent(harness: ActivityHarness) -> None:
     """Then there is a way back; a later attempt cannot know what the one before it has sent."""
-    remove = EtcdMemberActivities(bench.tools).remove_member
-    input = bench.input(StepInput, Phase.SNAPSHOTTING)
+    remove = EtcdMemberActivities(harness.tools).remove_member
+    input = harness.input(StepInput, Phase.SNAPSHOTTING)
     with pytest.raises(RemovalDidNotStart, match="somebody deleted the record"):
-        await bench.run(remove, input)
+        await harness.run(remove, input)
     next_run = input.model_copy(
         update={"fence": input.fence.model_copy(update={"previous_run_ids": ["run-0"]})}
     )
     with pytest.raises(OutcomeUnknown, match="somebody deleted the record"):
-        await bench.run(remove, next_run)
+        await harness.run(remove, next_run)
     reset = input.model_copy(update={"fence": input.fence.model_copy(update={"run_id": "another"})})
     with pytest.raises(OutcomeUnknown, match="somebody deleted the record"):
-        await bench.run(remove, reset)
+        await harness.run(remove, reset)
     second = ActivityEnvironment()
     second.info = dataclasses.replace(second.info, attempt=2)
     with pytest.raises(OutcomeUnknown, match="somebody deleted the record"):
@@ -634,32 +655,32 @@ async def test_a_first_removal_whose_record_is_gone_was_certainly_not_sent(bench
 
 @pytest.mark.parametrize(("furthest", "error"), FURTHEST)
 async def test_a_record_that_is_lost_right_before_the_removal(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, furthest: Phase, error: type[Exception]
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, furthest: Phase, error: type[Exception]
 ) -> None:
     """Nothing was sent by this attempt, nor by an earlier one, as the record said while it was there."""
-    await bench.claim()
-    await write(bench, furthest=furthest, phase=furthest)
-    activities = EtcdMemberActivities(bench.tools)
+    await harness.claim()
+    await write(harness, furthest=furthest, phase=furthest)
+    activities = EtcdMemberActivities(harness.tools)
 
     async def members(*_: object) -> list[Member]:
-        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
+        return [Member(id=harness.target.member_id, name=harness.target.member_name, peer_urls=[])]
 
     async def safe(*_: object) -> None:
-        uid, namespace = (await read(bench))[0]["metadata"]["uid"], bench.target.user_cluster
-        await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, namespace, uid=uid)
+        uid, namespace = (await read(harness))[0]["metadata"]["uid"], harness.target.user_cluster
+        await harness.cluster.delete(CONFIG_MAP, SETTINGS.record, namespace, uid=uid)
 
     monkeypatch.setattr(activities._survivors, "members", members)
     monkeypatch.setattr(activities, "_must_be_safe", safe)
     with pytest.raises(error, match="somebody deleted the record"):
-        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
 
 
-def before_the_removal(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> EtcdMemberActivities:
+def before_the_removal(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch) -> EtcdMemberActivities:
     """The member is listed still, and no removal of it may be sent."""
-    activities = EtcdMemberActivities(bench.tools)
+    activities = EtcdMemberActivities(harness.tools)
 
     async def members(*_: object) -> list[Member]:
-        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
+        return [Member(id=harness.target.member_id, name=harness.target.member_name, peer_urls=[])]
 
     async def sent(*_: object, **__: object) -> None:
         raise AssertionError("a removal was sent")
@@ -672,12 +693,16 @@ def before_the_removal(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> EtcdMem
 @pytest.mark.parametrize("phase", [Phase.PROTECTING, Phase.HELD])
 @pytest.mark.parametrize(("is_lost", "error"), [(True, RemovalDidNotStart), (False, NotYet)])
 async def test_a_removal_sent_before_a_hold_or_by_an_earlier_run_is_no_reason_to_send_another_unseen(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, phase: Phase, is_lost: bool, error: type[Exception]
+    harness: ActivityHarness,
+    monkeypatch: pytest.MonkeyPatch,
+    phase: Phase,
+    is_lost: bool,
+    error: type[Exception],
 ) -> None:
     """The last look was before that one: nothing is sent while it may be applied, nor where the world has moved."""
-    await bench.claim()
-    await write(bench, furthest=Phase.REMOVING, phase=phase)
-    activities = before_the_removal(bench, monkeypatch)
+    await harness.claim()
+    await write(harness, furthest=Phase.REMOVING, phase=phase)
+    activities = before_the_removal(harness, monkeypatch)
 
     async def lost(*_: object) -> bool:
         return is_lost
@@ -688,8 +713,8 @@ async def test_a_removal_sent_before_a_hold_or_by_an_earlier_run_is_no_reason_to
     monkeypatch.setattr(removal, "is_lost", lost)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     with pytest.raises(error):
-        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
-    _, record = await read(bench)
+        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+    _, record = await read(harness)
     assert record.furthest is (Phase.DRAINING if is_lost else Phase.REMOVING)
 
 
@@ -698,13 +723,13 @@ async def test_a_removal_sent_before_a_hold_or_by_an_earlier_run_is_no_reason_to
     [(NotSent("the rate limit has no turn"), NotSent), (NotStarted("refused with 403"), RemovalDidNotStart)],
 )
 async def test_a_removal_that_was_not_sent_leaves_the_way_back_and_one_that_had_no_turn_comes_again(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, said: Exception, error: type[Exception]
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, said: Exception, error: type[Exception]
 ) -> None:
-    await bench.claim()
-    activities = EtcdMemberActivities(bench.tools)
+    await harness.claim()
+    activities = EtcdMemberActivities(harness.tools)
 
     async def members(*_: object) -> list[Member]:
-        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
+        return [Member(id=harness.target.member_id, name=harness.target.member_name, peer_urls=[])]
 
     async def safe(*_: object) -> None:
         return None
@@ -716,32 +741,32 @@ async def test_a_removal_that_was_not_sent_leaves_the_way_back_and_one_that_had_
     monkeypatch.setattr(activities, "_must_be_safe", safe)
     monkeypatch.setattr(activities._etcd, "run_in_any", run)
     with pytest.raises(error) as caught:
-        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
     assert type(caught.value) is error
-    assert (await read(bench))[1].furthest is Phase.DRAINING
+    assert (await read(harness))[1].furthest is Phase.DRAINING
 
 
 async def test_a_removal_is_sent_once_more_only_into_the_world_of_the_plan(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The attempt before has ended between `removing` and the end of its command: it may be applied, or never be."""
-    await bench.claim()
-    await write(bench, furthest=Phase.REMOVING, phase=Phase.REMOVING)
-    activities = before_the_removal(bench, monkeypatch)
+    await harness.claim()
+    await write(harness, furthest=Phase.REMOVING, phase=Phase.REMOVING)
+    activities = before_the_removal(harness, monkeypatch)
 
     async def moved(*_: object) -> None:
         raise PreconditionFailed("survivor kube-etcd-2 was restarted")
 
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     with pytest.raises(OutcomeUnknown, match="was restarted"):
-        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
-    assert (await read(bench))[1].furthest is Phase.REMOVING
+        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+    assert (await read(harness))[1].furthest is Phase.REMOVING
 
 
 async def test_one_survivor_that_had_no_turn_may_be_asked_again_though_the_others_are_gone(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    activities = EtcdMemberActivities(bench.tools)
+    activities = EtcdMemberActivities(harness.tools)
     said = [NotSent("the rate limit has no turn"), NotStarted("refused with 404")]
 
     async def run(*_: object) -> None:
@@ -749,16 +774,16 @@ async def test_one_survivor_that_had_no_turn_may_be_asked_again_though_the_other
 
     monkeypatch.setattr(activities._etcd, "run", run)
     with pytest.raises(NotSent):
-        await activities._etcd.run_in_any(bench.target, ["member", "list"])
+        await activities._etcd.run_in_any(harness.target, ["member", "list"])
     assert not said
 
 
 async def test_a_member_that_somebody_else_has_removed_leaves_no_way_back(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Even if the checks of a first attempt refuse: a rollback would bring back the pod without its member."""
-    await bench.claim()
-    activities = before_the_removal(bench, monkeypatch)
+    await harness.claim()
+    activities = before_the_removal(harness, monkeypatch)
 
     async def nobody(*_: object) -> list[Member]:
         return []
@@ -769,9 +794,9 @@ async def test_a_member_that_somebody_else_has_removed_leaves_no_way_back(
     monkeypatch.setattr(activities._survivors, "members", nobody)
     monkeypatch.setattr(activities._survivors, "alarms", nobody)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
-    removed = await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
+    removed = await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
     assert removed.note == "no survivor lists it"
-    assert (await read(bench))[1].furthest is Phase.REMOVING
+    assert (await read(harness))[1].furthest is Phase.REMOVING
 
 
 LAST_LOOKS = ("recheck_before_change", "must_be_silent")
@@ -779,10 +804,10 @@ LAST_LOOKS = ("recheck_before_change", "must_be_silent")
 
 @pytest.mark.parametrize("refusing", LAST_LOOKS)
 async def test_each_part_of_the_last_look_keeps_the_removal_from_being_sent(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, refusing: str
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, refusing: str
 ) -> None:
-    await bench.claim()
-    activities = before_the_removal(bench, monkeypatch)
+    await harness.claim()
+    activities = before_the_removal(harness, monkeypatch)
 
     def look(name: str) -> Callable[..., Awaitable[None]]:
         async def preflight_result(*_: object, **__: object) -> None:
@@ -794,4 +819,4 @@ async def test_each_part_of_the_last_look_keeps_the_removal_from_being_sent(
     for where, name in zip((etcd_members, activities._survivors), LAST_LOOKS, strict=True):
         monkeypatch.setattr(where, name, look(name))
     with pytest.raises(RemovalDidNotStart, match=f"{refusing} refuses"):
-        await bench.run(activities.remove_member, bench.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))

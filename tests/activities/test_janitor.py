@@ -32,8 +32,8 @@ from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import SETTINGS, Bench, now
-from tests.support.lab.world import World
+from tests.support.activity_harness import SETTINGS, ActivityHarness, now
+from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import RBAC, worker
 from tests.support.stored_record import is_cordoned, read, write
 from tests.support.waiting import until
@@ -45,8 +45,8 @@ I = TypeVar("I", bound=BaseModel)  # noqa: E741 - an input
 R = TypeVar("R")
 
 
-def manifest(bench: Bench) -> Object:
-    metadata = {"name": "kube-etcd-pdb", "namespace": bench.target.user_cluster}
+def manifest(harness: ActivityHarness) -> Object:
+    metadata = {"name": "kube-etcd-pdb", "namespace": harness.target.user_cluster}
     spec = {"minAvailable": 2, "selector": {"matchLabels": {"app": "kube-etcd"}}}
     return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata, "spec": spec}
 
@@ -54,12 +54,12 @@ def manifest(bench: Bench) -> Object:
 class Janitor:
     """One janitor with a run of its own."""
 
-    def __init__(self, bench: Bench, tools: Toolbox | None = None) -> None:
-        self.bench = bench
-        self.tools = tools or bench.tools
+    def __init__(self, harness: ActivityHarness, tools: Toolbox | None = None) -> None:
+        self.harness = harness
+        self.tools = tools or harness.tools
         self.steps = JanitorActivities(self.tools)
         self.run_id = uuid.uuid4().hex
-        self.workflow_id = f"restore-etcd.{bench.target.user_cluster}"
+        self.workflow_id = f"restore-etcd.{harness.target.user_cluster}"
 
     def fence(self, generation: int = 0, phase: Phase = Phase.ROLLING_BACK) -> Fence:
         return Fence(
@@ -68,12 +68,12 @@ class Janitor:
             run_id=self.run_id,
             generation=generation,
             phase=phase,
-            previous_run_ids=[self.bench.run_id],
+            previous_run_ids=[self.harness.run_id],
         )
 
     def input(self, **fields: Any) -> TakeOverInput:
-        cluster = self.bench.target.user_cluster
-        given = {"user_cluster": cluster, "fence": self.fence(), "from_first_run": self.bench.run_id}
+        cluster = self.harness.target.user_cluster
+        given = {"user_cluster": cluster, "fence": self.fence(), "from_first_run": self.harness.run_id}
         return TakeOverInput(**(given | fields))
 
     async def take_over(self, **fields: Any) -> TakenOver:
@@ -81,13 +81,13 @@ class Janitor:
 
     async def judge(self) -> Restored:
         found = await self.run(
-            self.steps.find_interrupted_replacements, Search(user_cluster=self.bench.target.user_cluster)
+            self.steps.find_interrupted_replacements, Search(user_cluster=self.harness.target.user_cluster)
         )
         (record,) = found.records
         return record
 
     async def protect(self) -> str:
-        input = ProtectInput(user_cluster=self.bench.target.user_cluster, why="a test")
+        input = ProtectInput(user_cluster=self.harness.target.user_cluster, why="a test")
         done = await self.run(self.steps.protect_stuck_replacement, input)
         return str(done.note)
 
@@ -99,32 +99,32 @@ class Janitor:
 
 
 @pytest.fixture
-async def interrupted(bench: Bench) -> Bench:
+async def interrupted(harness: ActivityHarness) -> ActivityHarness:
     """A replacement that has claimed its record and cordoned the node, and whose run is closed."""
-    await bench.claim()
-    await bench.run(NodeActivities(bench.tools).cordon_node, bench.input(StepInput, Phase.DRAINING))
-    await write(bench, backup=Backup(manifest=manifest(bench)))
-    bench.runs.states[bench.run_id] = Chain.CLOSED
-    return bench
+    await harness.claim()
+    await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
+    await write(harness, backup=Backup(manifest=manifest(harness)))
+    harness.runs.states[harness.run_id] = Chain.CLOSED
+    return harness
 
 
 async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
-    interrupted: Bench, world: World, worker: AdminCluster
+    interrupted: ActivityHarness, scratch: ScratchNamespace, worker: AdminCluster
 ) -> None:
     rules = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]}]
     reference = {"kind": "Role", "name": "r", "apiGroup": RBAC}
-    subjects = [{"kind": "User", "name": world.namespace, "apiGroup": RBAC}]
-    await world.create("roles", {"metadata": {"name": "r"}, "rules": rules})
-    await world.create(
+    subjects = [{"kind": "User", "name": scratch.namespace, "apiGroup": RBAC}]
+    await scratch.create("roles", {"metadata": {"name": "r"}, "rules": rules})
+    await scratch.create(
         "rolebindings", {"metadata": {"name": "r"}, "roleRef": reference, "subjects": subjects}
     )
     await until(
-        lambda: worker.permitted("get", "", "configmaps", world.namespace)
+        lambda: worker.permitted("get", "", "configmaps", scratch.namespace)
     )  # the authorizer hears of it
-    settings = Settings(namespaces=["deleted-with-its-roles", world.namespace])
+    settings = Settings(namespaces=["deleted-with-its-roles", scratch.namespace])
     janitor = Janitor(interrupted, replace(interrupted.tools, cluster=worker, settings=settings))
     found = await janitor.run(janitor.steps.find_interrupted_replacements, Search())
-    assert [record.user_cluster for record in found.records] == [world.namespace]
+    assert [record.user_cluster for record in found.records] == [scratch.namespace]
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
     ],
 )
 async def test_the_verdict_is_what_its_temporal_says(
-    interrupted: Bench, chain: Chain, verdict: JanitorAction
+    interrupted: ActivityHarness, chain: Chain, verdict: JanitorAction
 ) -> None:
     interrupted.runs.states[interrupted.run_id] = chain
     found = await Janitor(interrupted).judge()
@@ -145,7 +145,7 @@ async def test_the_verdict_is_what_its_temporal_says(
     assert found.first_run_id == interrupted.run_id
 
 
-async def test_an_earlier_run_of_its_own_id_is_closed(interrupted: Bench) -> None:
+async def test_an_earlier_run_of_its_own_id_is_closed(interrupted: ActivityHarness) -> None:
     """A janitor that was terminated left a record under this very id: the one that runs under it is the next."""
     interrupted.runs.states[interrupted.run_id] = Chain.SUCCEEDED_BY
     janitor = Janitor(interrupted)
@@ -154,7 +154,7 @@ async def test_an_earlier_run_of_its_own_id_is_closed(interrupted: Bench) -> Non
     await janitor.take_over()
 
 
-async def test_what_the_run_before_a_reset_has_taken_is_gone_on_with(interrupted: Bench) -> None:
+async def test_what_the_run_before_a_reset_has_taken_is_gone_on_with(interrupted: ActivityHarness) -> None:
     """Its late attempt took the record over when the reset run had not looked yet: else nobody would go on."""
     janitor = Janitor(interrupted)
     await janitor.take_over()
@@ -165,7 +165,7 @@ async def test_what_the_run_before_a_reset_has_taken_is_gone_on_with(interrupted
     assert (await janitor.judge()).verdict is JanitorAction.RUNNING
 
 
-async def test_a_record_with_an_outcome_is_left_to_the_next_start(interrupted: Bench) -> None:
+async def test_a_record_with_an_outcome_is_left_to_the_next_start(interrupted: ActivityHarness) -> None:
     await write(interrupted, outcome=Outcome.LEFT_INCOMPLETE, reason="abandoned")
     janitor = Janitor(interrupted)
     found = await janitor.judge()
@@ -174,7 +174,7 @@ async def test_a_record_with_an_outcome_is_left_to_the_next_start(interrupted: B
         await janitor.take_over()
 
 
-async def test_a_person_may_have_put_back_what_has_an_outcome(interrupted: Bench) -> None:
+async def test_a_person_may_have_put_back_what_has_an_outcome(interrupted: ActivityHarness) -> None:
     """Its member may have recovered: then nothing is left to be replaced, and no next start goes on from there."""
     await write(interrupted, outcome=Outcome.LEFT_INCOMPLETE, reason="abandoned")
     janitor = Janitor(interrupted)
@@ -190,7 +190,7 @@ async def test_a_person_may_have_put_back_what_has_an_outcome(interrupted: Bench
     assert (found.first_run_id, found.run_id) == (janitor.run_id, interrupted.run_id), "as the audit knows it"
 
 
-async def test_a_record_that_a_person_has_taken_is_left_alone(interrupted: Bench) -> None:
+async def test_a_record_that_a_person_has_taken_is_left_alone(interrupted: ActivityHarness) -> None:
     config_map, _ = await read(interrupted)
     data = config_map["data"] | {TAKEN_BY_HAND: "ann"}
     await interrupted.cluster.replace(CONFIG_MAP, config_map | {"data": data})
@@ -202,14 +202,14 @@ async def test_a_record_that_a_person_has_taken_is_left_alone(interrupted: Bench
 
 @pytest.mark.parametrize("data", [{}, {"record.json": "{"}, {"record.json": '{"phase": "draining"}'}])
 async def test_what_cannot_be_read_does_not_keep_the_others_from_being_found(
-    interrupted: Bench, data: dict[str, str]
+    interrupted: ActivityHarness, data: dict[str, str]
 ) -> None:
     config_map, _ = await read(interrupted)
     await interrupted.cluster.replace(CONFIG_MAP, config_map | {"data": data})
     assert (await Janitor(interrupted).judge()).verdict is JanitorAction.UNREADABLE
 
 
-async def test_every_record_of_the_admin_cluster_is_found(interrupted: Bench) -> None:
+async def test_every_record_of_the_admin_cluster_is_found(interrupted: ActivityHarness) -> None:
     other = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "another"}, "data": {}}
     await interrupted.cluster.create(CONFIG_MAP, other, interrupted.target.user_cluster)
     janitor = Janitor(interrupted)
@@ -218,7 +218,9 @@ async def test_every_record_of_the_admin_cluster_is_found(interrupted: Bench) ->
     assert names.count(interrupted.target.user_cluster) == 1
 
 
-async def test_with_the_user_clusters_named_no_right_on_others_is_needed(interrupted: Bench) -> None:
+async def test_with_the_user_clusters_named_no_right_on_others_is_needed(
+    interrupted: ActivityHarness,
+) -> None:
     named = [interrupted.target.user_cluster, "without-a-record"]
     settings = SETTINGS.model_copy(update={"namespaces": named})
     tools = Toolbox(interrupted.cluster, settings, interrupted.tools.temporal, interrupted.runs)
@@ -227,7 +229,7 @@ async def test_with_the_user_clusters_named_no_right_on_others_is_needed(interru
     assert [record.user_cluster for record in found.records] == named[:1]
 
 
-async def test_the_next_run_may_act_and_the_old_one_may_not(interrupted: Bench) -> None:
+async def test_the_next_run_may_act_and_the_old_one_may_not(interrupted: ActivityHarness) -> None:
     node = NodeActivities(interrupted.tools)
     janitor = Janitor(interrupted)
     taken = await janitor.take_over()
@@ -241,7 +243,7 @@ async def test_the_next_run_may_act_and_the_old_one_may_not(interrupted: Bench) 
     assert not await is_cordoned(interrupted)
 
 
-async def test_an_answer_that_was_lost_is_given_again(interrupted: Bench) -> None:
+async def test_an_answer_that_was_lost_is_given_again(interrupted: ActivityHarness) -> None:
     janitor = Janitor(interrupted)
     first = await janitor.take_over()
     again = await janitor.take_over()
@@ -252,7 +254,7 @@ async def test_an_answer_that_was_lost_is_given_again(interrupted: Bench) -> Non
     )
 
 
-async def test_of_two_janitors_one_is_told_that_it_lost(interrupted: Bench) -> None:
+async def test_of_two_janitors_one_is_told_that_it_lost(interrupted: ActivityHarness) -> None:
     both = [Janitor(interrupted), Janitor(interrupted)]
     results = await asyncio.gather(*(one.take_over() for one in both), return_exceptions=True)
     lost = [result for result in results if isinstance(result, LockLost)]
@@ -264,7 +266,7 @@ async def test_of_two_janitors_one_is_told_that_it_lost(interrupted: Bench) -> N
 
 @pytest.mark.parametrize("chain", [Chain.RUNNING, Chain.SUCCEEDED_BY, Chain.UNKNOWN])
 async def test_a_chain_that_is_not_known_to_be_closed_keeps_its_record(
-    interrupted: Bench, chain: Chain
+    interrupted: ActivityHarness, chain: Chain
 ) -> None:
     """Judged closed a moment ago, and reset, or started anew, since."""
     interrupted.runs.states[interrupted.run_id] = chain
@@ -273,7 +275,7 @@ async def test_a_chain_that_is_not_known_to_be_closed_keeps_its_record(
     assert (await read(interrupted))[1].first_run_id == interrupted.run_id
 
 
-async def test_by_hand_only_what_nobody_can_say_is_taken(interrupted: Bench) -> None:
+async def test_by_hand_only_what_nobody_can_say_is_taken(interrupted: ActivityHarness) -> None:
     janitor = Janitor(interrupted)
     interrupted.runs.states[interrupted.run_id] = Chain.RUNNING
     with pytest.raises(LockLost, match="is not closed: running"):
@@ -284,7 +286,7 @@ async def test_by_hand_only_what_nobody_can_say_is_taken(interrupted: Bench) -> 
     assert "its Temporal burnt down (ann)" in record.reason
 
 
-async def test_the_record_of_another_temporal_becomes_one_of_ours(interrupted: Bench) -> None:
+async def test_the_record_of_another_temporal_becomes_one_of_ours(interrupted: ActivityHarness) -> None:
     await write(interrupted, temporal_cluster_id="temporal-2")
     interrupted.runs.states[interrupted.run_id] = Chain.UNKNOWN
     await Janitor(interrupted).take_over(by_hand="gone")
@@ -292,14 +294,18 @@ async def test_the_record_of_another_temporal_becomes_one_of_ours(interrupted: B
     assert record.temporal_cluster_id == interrupted.tools.temporal.cluster_id
 
 
-async def test_it_waits_until_the_last_attempt_of_the_old_run_can_act_no_more(interrupted: Bench) -> None:
+async def test_it_waits_until_the_last_attempt_of_the_old_run_can_act_no_more(
+    interrupted: ActivityHarness,
+) -> None:
     until = now() + timedelta(seconds=2)
     await write(interrupted, attempt="somebody", until=until)
     await Janitor(interrupted).take_over()
     assert now() >= until
 
 
-async def test_an_attempt_that_wakes_up_late_finds_that_it_lost_the_record(interrupted: Bench) -> None:
+async def test_an_attempt_that_wakes_up_late_finds_that_it_lost_the_record(
+    interrupted: ActivityHarness,
+) -> None:
     sleeper = Attempt(interrupted.tools, interrupted.input(StepInput, Phase.DRAINING))
 
     async def sleep_and_wake() -> None:
@@ -312,18 +318,18 @@ async def test_an_attempt_that_wakes_up_late_finds_that_it_lost_the_record(inter
     await asyncio.wait_for(ActivityEnvironment().run(sleep_and_wake), 60)
 
 
-async def test_a_record_that_is_gone_is_nothing_to_take(bench: Bench) -> None:
+async def test_a_record_that_is_gone_is_nothing_to_take(harness: ActivityHarness) -> None:
     with pytest.raises(LockLost, match="there is no record"):
-        await Janitor(bench).take_over()
+        await Janitor(harness).take_over()
 
 
-async def test_a_record_of_another_run_is_not_the_one_that_was_judged(interrupted: Bench) -> None:
+async def test_a_record_of_another_run_is_not_the_one_that_was_judged(interrupted: ActivityHarness) -> None:
     with pytest.raises(LockLost, match="the record belongs to"):
         await Janitor(interrupted).take_over(from_first_run="the-one-before")
 
 
 async def test_a_record_that_was_lost_and_written_again_gets_its_backup_from_the_temporary_budget(
-    interrupted: Bench,
+    interrupted: ActivityHarness,
 ) -> None:
     wanted = manifest(interrupted)
     annotations = {
@@ -344,26 +350,28 @@ class TestStuck:
     """A record that stands still: nobody's to take, but the survivors get their budget, and the alarm is raised."""
 
     @pytest.mark.parametrize("chain", [Chain.RUNNING, Chain.SUCCEEDED_BY, Chain.UNKNOWN])
-    async def test_a_record_without_progress_is_stuck(self, interrupted: Bench, chain: Chain) -> None:
+    async def test_a_record_without_progress_is_stuck(
+        self, interrupted: ActivityHarness, chain: Chain
+    ) -> None:
         interrupted.runs.states[interrupted.run_id] = chain
         await write(interrupted, updated_at=now() - LONG_AGO)
         found = await Janitor(interrupted).judge()
         assert found.verdict is JanitorAction.STUCK
         assert "no progress in phase draining for 2880 minutes" in found.reason
 
-    async def test_one_that_holds_waits_for_people(self, interrupted: Bench) -> None:
+    async def test_one_that_holds_waits_for_people(self, interrupted: ActivityHarness) -> None:
         interrupted.runs.states[interrupted.run_id] = Chain.RUNNING
         await write(interrupted, updated_at=now() - LONG_AGO, phase=Phase.HELD)
         assert (await Janitor(interrupted).judge()).verdict is JanitorAction.RUNNING
 
     async def test_one_that_was_interrupted_long_ago_is_restored_all_the_same(
-        self, interrupted: Bench
+        self, interrupted: ActivityHarness
     ) -> None:
         await write(interrupted, updated_at=now() - LONG_AGO)
         assert (await Janitor(interrupted).judge()).verdict is JanitorAction.INTERRUPTED
 
     async def test_it_gets_a_budget_where_there_is_none(
-        self, interrupted: Bench, caplog: pytest.LogCaptureFixture
+        self, interrupted: ActivityHarness, caplog: pytest.LogCaptureFixture
     ) -> None:
         before = await read(interrupted)
         assert await Janitor(interrupted).protect() == "PodDisruptionBudget kube-etcd-pdb was created again"
@@ -373,7 +381,7 @@ class TestStuck:
         assert await read(interrupted) == before, "the record is not taken, and not even touched"
         assert [line.levelname for line in caplog.records if "no progress" in line.message] == ["ERROR"]
 
-    async def test_a_budget_that_stands_is_left_as_it_is(self, interrupted: Bench) -> None:
+    async def test_a_budget_that_stands_is_left_as_it_is(self, interrupted: ActivityHarness) -> None:
         other = manifest(interrupted) | {"spec": {"maxUnavailable": 0, "selector": {}}}
         await interrupted.cluster.create(PDB, other, interrupted.target.user_cluster)
         assert await Janitor(interrupted).protect() == "PodDisruptionBudget kube-etcd-pdb exists"
@@ -381,6 +389,6 @@ class TestStuck:
         assert budget is not None
         assert budget["spec"]["maxUnavailable"] == 0
 
-    async def test_without_a_backup_there_is_nothing_to_make(self, interrupted: Bench) -> None:
+    async def test_without_a_backup_there_is_nothing_to_make(self, interrupted: ActivityHarness) -> None:
         await write(interrupted, backup=None)
         assert await Janitor(interrupted).protect() == "the record has no backup of a budget"

@@ -22,7 +22,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import BudgetInput, NewMemberInput, StepInput
 from tests.support import stored_record
-from tests.support.activity_bench import Bench
+from tests.support.activity_harness import ActivityHarness
 
 SURVIVORS = [
     Member(id=i, name=f"kube-etcd-{n}", peer_urls=[f"https://e-{n}:2380"]) for n, i in ((0, "a0"), (2, "c2"))
@@ -34,14 +34,14 @@ def added(member_id: str, name: str = "") -> list[Member]:
 
 
 @pytest.fixture
-async def image(bench: Bench) -> Bench:
-    spec = (await bench.stateful_set())["spec"]["template"]["spec"]
+async def image(harness: ActivityHarness) -> ActivityHarness:
+    spec = (await harness.stateful_set())["spec"]["template"]["spec"]
     flag = nothing_to_edit(spec, "kube-etcd")
-    bench.target = bench.target.model_copy(
+    harness.target = harness.target.model_copy(
         update={"flag": flag, "joins_by_itself": True, "join_as_learner": False}
     )
-    await bench.claim()
-    return bench
+    await harness.claim()
+    return harness
 
 
 def lists(monkeypatch: pytest.MonkeyPatch, *answers: list[Member]) -> None:
@@ -55,7 +55,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, *answers: list[Member]) -> None:
     monkeypatch.delattr(EtcdClient, "run_in_any")
 
 
-async def test_only_the_strategy_is_edited_and_restored(image: Bench) -> None:
+async def test_only_the_strategy_is_edited_and_restored(image: ActivityHarness) -> None:
     before = (await image.stateful_set())["spec"]
     template, restart = StatefulSetActivities(image.tools), RestartActivities(image.tools)
     await image.run(template.join_existing_on_delete, image.input(StepInput))
@@ -67,7 +67,7 @@ async def test_only_the_strategy_is_edited_and_restored(image: Bench) -> None:
     assert (await image.stateful_set())["spec"] == before
 
 
-async def test_what_a_controller_would_reset_is_not_written(image: Bench) -> None:
+async def test_what_a_controller_would_reset_is_not_written(image: ActivityHarness) -> None:
     """Neither on the way forward nor back; the budget that stays has to protect the survivors."""
     selector = {"matchLabels": {"app": "kube-etcd"}}
     manifest = {
@@ -104,7 +104,7 @@ async def test_what_a_controller_would_reset_is_not_written(image: Bench) -> Non
 
 
 async def test_the_pod_may_start_and_is_waited_for_until_its_id_is_final(
-    image: Bench, monkeypatch: pytest.MonkeyPatch
+    image: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An init container that fails after it has added the member removes that, and adds another one."""
     await image.run(NodeActivities(image.tools).cordon_node, image.input(StepInput))
@@ -117,7 +117,7 @@ async def test_the_pod_may_start_and_is_waited_for_until_its_id_is_final(
 
 
 async def test_an_image_that_adds_nobody_is_asked_about_again(
-    image: Bench, monkeypatch: pytest.MonkeyPatch
+    image: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(joining, "IMAGE_SECONDS", 0)
     lists(monkeypatch, SURVIVORS)
@@ -126,7 +126,7 @@ async def test_an_image_that_adds_nobody_is_asked_about_again(
 
 
 async def test_a_member_that_the_image_has_replaced_already_is_left_alone(
-    image: Bench, monkeypatch: pytest.MonkeyPatch
+    image: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """That happens between the last check and the eviction; everything goes back, and the pod goes on."""
     lists(monkeypatch, added("d4"))

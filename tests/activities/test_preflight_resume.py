@@ -8,7 +8,7 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.state import Findings, PreflightState
-from tests.support.activity_bench import SETTINGS, Bench
+from tests.support.activity_harness import SETTINGS, ActivityHarness
 
 
 @pytest.mark.parametrize(
@@ -21,17 +21,17 @@ from tests.support.activity_bench import SETTINGS, Bench
     ],
 )
 async def test_what_another_run_has_begun_is_taken_over_also_by_one_that_looks_once_more(
-    bench: Bench, changes: dict[str, object]
+    harness: ActivityHarness, changes: dict[str, object]
 ) -> None:
     """What it has edited is not how it was before, even if the next run, or the reset, has written the record since."""
-    await bench.claim()
-    config_map = await bench.cluster.get(CONFIG_MAP, SETTINGS.record, bench.target.user_cluster)
+    await harness.claim()
+    config_map = await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster)
     assert config_map is not None
     record = Record.from_data(config_map["data"]).model_copy(update=changes)
-    await bench.cluster.replace(CONFIG_MAP, config_map | {"data": record.to_data()})
+    await harness.cluster.replace(CONFIG_MAP, config_map | {"data": record.to_data()})
     state = PreflightState(
-        bench.tools,
-        ReplacementRequest(user_cluster=bench.target.user_cluster),
+        harness.tools,
+        ReplacementRequest(user_cluster=harness.target.user_cluster),
         Findings(),
         workflow_id=record.workflow_id,
         run_id=record.run_id,

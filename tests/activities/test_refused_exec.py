@@ -22,10 +22,10 @@ from replace_etcd.preflight.credentials.etcd_access import enough_answer
 from replace_etcd.preflight.credentials.rights import Right
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import IDENTITY, SETTINGS, ScriptedRuns
+from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.exec_node import node
 from tests.support.lab.control_plane import KINDS
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import grant, worker
 
 __all__ = ["node", "worker"]
@@ -37,14 +37,14 @@ pytestmark = [
 ]
 
 
-async def access(cluster: AdminCluster, world: World, node: str) -> Check:
+async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) -> Check:
     """What the plan says of the access to a member whose container runs."""
-    await world.pod(POD, nodeName=node)
+    await scratch.pod(POD, nodeName=node)
     running = {"name": "main", "state": {"running": {}}, "ready": True, "restartCount": 0}
     status = {"containerStatuses": [running | {"image": "", "imageID": ""}]}
-    pod = await world.client.patch("pods", POD, {"status": status}, world.namespace, subresource="status")
+    pod = await scratch.client.patch("pods", POD, {"status": status}, scratch.namespace, subresource="status")
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
-    state = PreflightState(tools, ReplacementRequest(user_cluster=world.namespace), Findings())
+    state = PreflightState(tools, ReplacementRequest(user_cluster=scratch.namespace), Findings())
     state.container, state.stateful_set, state.pods = "main", {"spec": {"replicas": 1}}, {POD: pod}
     assert not await enough_answer(state, await read_statuses(Survivors(tools), state, state.pods))
     (check,) = state.findings.checks
@@ -52,10 +52,10 @@ async def access(cluster: AdminCluster, world: World, node: str) -> Check:
     return check
 
 
-async def test_a_right_is_missing(worker: AdminCluster, world: World, node: str) -> None:
-    await grant(world, [Right("get", "", "pods")])
-    check = await access(worker, world, node)
-    said = f'pods "{POD}" is forbidden: User "{world.namespace}" cannot get resource "pods/exec"'
+async def test_a_right_is_missing(worker: AdminCluster, scratch: ScratchNamespace, node: str) -> None:
+    await grant(scratch, [Right("get", "", "pods")])
+    check = await access(worker, scratch, node)
+    said = f'pods "{POD}" is forbidden: User "{scratch.namespace}" cannot get resource "pods/exec"'
     assert said in check.evidence
     assert check.way_out.startswith("grant get and create of pods/exec")
 
@@ -72,7 +72,7 @@ async def without_websockets(request: web.BaseRequest, server: Access) -> web.Re
 
 
 async def test_a_proxy_does_not_pass_websockets(
-    control_plane: ControlPlane, world: World, node: str, tmp_path: Path
+    control_plane: ControlPlane, scratch: ScratchNamespace, node: str, tmp_path: Path
 ) -> None:
     server = read_kubeconfig(control_plane.kubeconfig)
     async with RawTestServer(lambda request: without_websockets(request, server)) as proxy:
@@ -84,7 +84,7 @@ async def test_a_proxy_does_not_pass_websockets(
         (tmp_path / "behind-a-proxy").write_text(yaml.safe_dump(content))
         cluster = await connect(str(tmp_path / "behind-a-proxy"), None)
         try:
-            check = await access(cluster, world, node)
+            check = await access(cluster, scratch, node)
         finally:
             await cluster.close()
     assert "Upgrade request required" in check.evidence

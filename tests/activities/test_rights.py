@@ -21,8 +21,8 @@ from replace_etcd.preflight.credentials.rights import (
 )
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import IDENTITY, SETTINGS, Bench
-from tests.support.lab.world import World
+from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
+from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import grant, worker
 
 __all__ = ["worker"]
@@ -34,17 +34,17 @@ IN_CONFIG_MAP = FlagPlace(pointer="#key", original="options", existing=copy_name
 
 async def until(
     worker: AdminCluster,
-    world: World,
-    bench: Bench,
+    scratch: ScratchNamespace,
+    harness: ActivityHarness,
     holds: Callable[[Check], bool],
     warnings: int = 3,
     flag: FlagPlace = IN_ARGUMENTS,
 ) -> Check:
     """Ask until the authorizer has heard of the new rules, and once more: it may hear of them between two questions."""
-    tools, heard = Toolbox(worker, SETTINGS, IDENTITY, bench.tools.runs), False
+    tools, heard = Toolbox(worker, SETTINGS, IDENTITY, harness.tools.runs), False
     async with asyncio.timeout(30):
         while True:
-            request = ReplacementRequest(user_cluster=world.namespace)
+            request = ReplacementRequest(user_cluster=scratch.namespace)
             state = PreflightState(tools, request, Findings(), flag=flag)
             await check_rights(state)
             check, *others = state.findings.checks
@@ -57,49 +57,53 @@ async def until(
 
 
 async def test_each_right_that_is_missing_is_named_and_no_other(
-    world: World, worker: AdminCluster, bench: Bench
+    scratch: ScratchNamespace, worker: AdminCluster, harness: ActivityHarness
 ) -> None:
-    wanted = rights(SETTINGS, world.namespace, whole_node=True)
+    wanted = rights(SETTINGS, scratch.namespace, whole_node=True)
     left_out = [right for right in wanted if right.resource in LEFT_OUT]
-    check = await until(worker, world, bench, lambda _: True)
+    check = await until(worker, scratch, harness, lambda _: True)
     assert check.verdict is Verdict.REFUSE
     assert all(str(right) in check.evidence for right in wanted)
 
-    await grant(world, [right for right in wanted if right not in left_out])
-    check = await until(worker, world, bench, lambda check: check.evidence.count(", ") < 8)
+    await grant(scratch, [right for right in wanted if right not in left_out])
+    check = await until(worker, scratch, harness, lambda check: check.evidence.count(", ") < 8)
     assert check.verdict is Verdict.REFUSE
     assert check.evidence == f"missing: {', '.join(map(str, left_out))}"
 
-    await grant(world, left_out)
-    check = await until(worker, world, bench, lambda check: check.verdict is Verdict.OK)
+    await grant(scratch, left_out)
+    check = await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK)
     assert check.evidence == f"all {len(wanted)} are granted"
 
     await grant(
-        world,
-        [*event_rights(world.namespace), *log_rights(world.namespace), *template_rights(world.namespace)],
+        scratch,
+        [
+            *event_rights(scratch.namespace),
+            *log_rights(scratch.namespace),
+            *template_rights(scratch.namespace),
+        ],
     )
-    await until(worker, world, bench, lambda check: check.verdict is Verdict.OK, warnings=0)
+    await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK, warnings=0)
 
 
 async def test_those_on_the_copy_of_a_config_map_are_needed_where_it_has_the_flag(
-    world: World, worker: AdminCluster, bench: Bench
+    scratch: ScratchNamespace, worker: AdminCluster, harness: ActivityHarness
 ) -> None:
-    await grant(world, rights(SETTINGS, world.namespace, whole_node=True))
-    await until(worker, world, bench, lambda check: check.verdict is Verdict.OK)
-    wanted = copy_rights(SETTINGS, world.namespace)
+    await grant(scratch, rights(SETTINGS, scratch.namespace, whole_node=True))
+    await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK)
+    wanted = copy_rights(SETTINGS, scratch.namespace)
     while wanted:
         evidence = f"missing: {', '.join(map(str, wanted))}"
-        await until(worker, world, bench, lambda check: check.evidence == evidence, flag=IN_CONFIG_MAP)  # noqa: B023
-        await grant(world, [wanted.pop()])
-    await until(worker, world, bench, lambda check: check.verdict is Verdict.OK, flag=IN_CONFIG_MAP)
+        await until(worker, scratch, harness, lambda check: check.evidence == evidence, flag=IN_CONFIG_MAP)  # noqa: B023
+        await grant(scratch, [wanted.pop()])
+    await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK, flag=IN_CONFIG_MAP)
 
 
 async def test_the_rights_for_what_is_optional_are_named(
-    world: World, worker: AdminCluster, bench: Bench
+    scratch: ScratchNamespace, worker: AdminCluster, harness: ActivityHarness
 ) -> None:
     """The worker has none, and is asked for a new volume of another product's etcd."""
-    space = world.namespace
-    tools = Toolbox(worker, SETTINGS, IDENTITY, bench.tools.runs)
+    space = scratch.namespace
+    tools = Toolbox(worker, SETTINGS, IDENTITY, harness.tools.runs)
     request = ReplacementRequest(user_cluster=space, new_volume=True)
     state = PreflightState(tools, request, Findings())
     state.stateful_set = {"metadata": {"name": "another"}, "spec": {"template": {"spec": {"containers": []}}}}
@@ -119,19 +123,19 @@ async def test_the_rights_for_what_is_optional_are_named(
 
 
 async def test_with_the_right_the_options_in_a_config_map_are_known(
-    world: World, worker: AdminCluster
+    scratch: ScratchNamespace, worker: AdminCluster
 ) -> None:
     """Without it they are named as not read, and the plan only warns of them."""
-    await world.create("configmaps", {"metadata": {"name": "options"}, "data": {"ETCD_NAME": "a"}})
+    await scratch.create("configmaps", {"metadata": {"name": "options"}, "data": {"ETCD_NAME": "a"}})
     container = {"name": "etcd", "envFrom": [{"configMapRef": {"name": "options"}}]}
 
     async def variables() -> Variables:
         specs = [{"containers": [container]}]
-        found = await read_config_maps(worker, world.namespace, specs, "etcd", first_pod="etcd-0")
+        found = await read_config_maps(worker, scratch.namespace, specs, "etcd", first_pod="etcd-0")
         return variables_of(container, found)
 
     assert (await variables()).unread == ["ConfigMap options"]
-    await grant(world, template_rights(world.namespace))
+    await grant(scratch, template_rights(scratch.namespace))
     async with asyncio.timeout(30):
         while True:
             known = await variables()

@@ -7,30 +7,34 @@ from replace_etcd.etcd import removal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import StepInput
-from tests.support.activity_bench import Bench
+from tests.support.activity_harness import ActivityHarness
 from tests.support.stored_record import read, write
 
 
 @pytest.mark.parametrize("follows_earlier_removal", [False, True])
 @pytest.mark.parametrize("furthest", [Phase.REMOVING, Phase.REJOINING])
 async def test_one_that_is_lost_leaves_the_phase_before_it(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, *, follows_earlier_removal: bool, furthest: Phase
+    harness: ActivityHarness,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    follows_earlier_removal: bool,
+    furthest: Phase,
 ) -> None:
-    bench.target = bench.target.model_copy(update={"follows_earlier_removal": follows_earlier_removal})
-    await bench.claim()
-    await write(bench, furthest=furthest)  # if it is past the removal, an earlier run has written it
+    harness.target = harness.target.model_copy(update={"follows_earlier_removal": follows_earlier_removal})
+    await harness.claim()
+    await write(harness, furthest=furthest)  # if it is past the removal, an earlier run has written it
 
     async def is_lost(*_: object) -> bool:
         return True
 
     async def listed(*_: object) -> list[Member]:
-        return [Member(id=bench.target.member_id, name=bench.target.member_name, peer_urls=[])]
+        return [Member(id=harness.target.member_id, name=harness.target.member_name, peer_urls=[])]
 
-    members = EtcdMemberActivities(bench.tools)
+    members = EtcdMemberActivities(harness.tools)
     monkeypatch.setattr(removal, "is_lost", is_lost)
     monkeypatch.setattr(members._survivors, "members", listed)
-    settled = await bench.run(members.settle_removal, bench.input(StepInput, Phase.REMOVING))
-    _, record = await read(bench)
+    settled = await harness.run(members.settle_removal, harness.input(StepInput, Phase.REMOVING))
+    _, record = await read(harness)
     if follows_earlier_removal:
         assert (settled.only_an_earlier_one, settled.may_be_sent, settled.is_removed) == (True, True, False)
         assert record.furthest is Phase.REJOINING

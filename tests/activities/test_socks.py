@@ -20,7 +20,7 @@ from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connec
 from tests.support.exec_node import node
 from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import Kubectl
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.socks_server import SocksServer
 
 __all__ = ["node"]
@@ -116,9 +116,9 @@ async def test_another_kind_of_proxy_is_refused_at_the_start(tmp_path: Path) -> 
 @pytest.mark.needs("kubectl", "minutes")
 @pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True)
 async def test_kubectl_and_the_product_reach_the_same_pod(
-    control_plane: ControlPlane, world: World, node: str, tmp_path: Path
+    control_plane: ControlPlane, scratch: ScratchNamespace, node: str, tmp_path: Path
 ) -> None:
-    await world.pod(nodeName=node)
+    await scratch.pod(nodeName=node)
     found = yaml.safe_load(control_plane.kubeconfig.read_text())
     cluster, user = found["clusters"][0]["cluster"], found["users"][0]["user"]
     port = int(cluster["server"].rpartition(":")[2])
@@ -126,9 +126,9 @@ async def test_kubectl_and_the_product_reach_the_same_pod(
         options = {"certificate-authority-data": cluster["certificate-authority-data"]}
         options["tls-server-name"] = IN_CERTIFICATE
         file = kubeconfig(tmp_path, f"socks5://{socks.address}", user, **options)
-        kubectl = Kubectl(file, world.namespace, tmp_path)
+        kubectl = Kubectl(file, scratch.namespace, tmp_path)
         assert await kubectl("exec", "p", "--", "echo", "hello") == "hello\n"
         assert set(socks.asked) == {HIDDEN}
         socks.asked.clear()
-        assert await said(file, world.namespace) == "hello\n"
+        assert await said(file, scratch.namespace) == "hello\n"
         assert set(socks.asked) == {HIDDEN}

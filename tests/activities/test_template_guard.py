@@ -20,31 +20,31 @@ from replace_etcd.models.steps import StepInput
 from replace_etcd.record import template_guard
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from tests.support.activity_bench import SETTINGS, Bench, without_services
+from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
 from tests.support.stored_record import give_to
 
 ROLLING: Patch = [{"op": "replace", "path": "/spec/updateStrategy", "value": {"type": "RollingUpdate"}}]
 
 
 @pytest.fixture
-async def guarded(bench: Bench) -> Bench:
+async def guarded(harness: ActivityHarness) -> ActivityHarness:
     """A replacement past its removal, with its edit of the template standing."""
-    await bench.claim()
-    await bench.run(StatefulSetActivities(bench.tools).join_existing_on_delete, bench.input(StepInput))
-    return bench
+    await harness.claim()
+    await harness.run(StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput))
+    return harness
 
 
 @asynccontextmanager
 async def guard(
-    bench: Bench, phase: Phase = Phase.REMOVING, furthest: Phase = Phase.PREFLIGHT
+    harness: ActivityHarness, phase: Phase = Phase.REMOVING, furthest: Phase = Phase.PREFLIGHT
 ) -> AsyncIterator[asyncio.Future[object]]:
     """Stand guard, or say that there is nothing to guard, and end it as Temporal does."""
     environment, stands = ActivityEnvironment(), asyncio.Event()
     environment.on_heartbeat = lambda said, *_: stands.set() if "waiting for" in str(said) else None
-    input = bench.input(StepInput, phase)
+    input = harness.input(StepInput, phase)
     fence = input.fence.model_copy(update={"furthest": furthest})
     standing = environment.run(
-        GuardActivities(bench.tools).stand_guard, input.model_copy(update={"fence": fence})
+        GuardActivities(harness.tools).stand_guard, input.model_copy(update={"fence": fence})
     )
     task: asyncio.Future[object] = asyncio.ensure_future(standing)
     waiting = asyncio.create_task(stands.wait())
@@ -58,36 +58,36 @@ async def guard(
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def patch(bench: Bench, operations: Patch) -> None:
+async def patch(harness: ActivityHarness, operations: Patch) -> None:
     """Somebody else edits the StatefulSet."""
-    await bench.cluster.patch(STATEFUL_SET, "kube-etcd", bench.target.user_cluster, operations)
+    await harness.cluster.patch(STATEFUL_SET, "kube-etcd", harness.target.user_cluster, operations)
 
 
-async def until(bench: Bench, holds: Callable[[Object | None], bool]) -> Object:
-    found = await bench.cluster.wait_for(
-        STATEFUL_SET, "kube-etcd", bench.target.user_cluster, holds, seconds=30
+async def until(harness: ActivityHarness, holds: Callable[[Object | None], bool]) -> Object:
+    found = await harness.cluster.wait_for(
+        STATEFUL_SET, "kube-etcd", harness.target.user_cluster, holds, seconds=30
     )
     assert found is not None
     return found
 
 
-def stands(bench: Bench) -> Callable[[Object | None], bool]:
+def stands(harness: ActivityHarness) -> Callable[[Object | None], bool]:
     def holds(found: Object | None) -> bool:
         assert found is not None
         strategy = found["spec"]["updateStrategy"]
-        return strategy == ON_DELETE and flag_of(found, bench.target) == bench.target.flag.existing
+        return strategy == ON_DELETE and flag_of(found, harness.target) == harness.target.flag.existing
 
     return holds
 
 
-async def test_a_strategy_that_somebody_restores_goes_back(guarded: Bench) -> None:
+async def test_a_strategy_that_somebody_restores_goes_back(guarded: ActivityHarness) -> None:
     async with guard(guarded):
         for _ in range(3):
             await patch(guarded, ROLLING)
             await until(guarded, stands(guarded))
 
 
-async def test_it_stands_also_while_another_replacement_has_the_node(guarded: Bench) -> None:
+async def test_it_stands_also_while_another_replacement_has_the_node(guarded: ActivityHarness) -> None:
     """A run that goes on after its removal may wait for hours here; the survivors are as few as in a hold."""
     await give_to(guarded, "another-cluster")
     input, environment = guarded.input(StepInput, Phase.CLEANING), ActivityEnvironment()
@@ -99,21 +99,21 @@ async def test_it_stands_also_while_another_replacement_has_the_node(guarded: Be
     await asyncio.gather(waiting, return_exceptions=True)
 
 
-async def test_a_flag_that_somebody_restores_goes_back(guarded: Bench) -> None:
+async def test_a_flag_that_somebody_restores_goes_back(guarded: ActivityHarness) -> None:
     target = guarded.target
     async with guard(guarded):
         await patch(guarded, [{"op": "replace", "path": target.flag.path, "value": target.flag.original}])
         await until(guarded, stands(guarded))
 
 
-async def test_what_was_reverted_before_the_guard_came_goes_back_too(guarded: Bench) -> None:
+async def test_what_was_reverted_before_the_guard_came_goes_back_too(guarded: ActivityHarness) -> None:
     await patch(guarded, ROLLING)
     async with guard(guarded):
         await until(guarded, stands(guarded))
 
 
 async def test_a_service_that_somebody_reverts_names_all_pods_again(
-    guarded: Bench, monkeypatch: pytest.MonkeyPatch
+    guarded: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also alone: an operator writes it after the StatefulSet."""
     monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
@@ -139,7 +139,7 @@ async def test_a_service_that_somebody_reverts_names_all_pods_again(
 
 
 async def test_a_service_that_may_not_be_changed_does_not_keep_the_guard_from_the_strategy(
-    guarded: Bench,
+    guarded: ActivityHarness,
 ) -> None:
     guarded.target = guarded.target.model_copy(update={"service_to_widen": "guarded"})
     guarded.tools = without_services(guarded.tools)
@@ -148,7 +148,7 @@ async def test_a_service_that_may_not_be_changed_does_not_keep_the_guard_from_th
         await until(guarded, stands(guarded))
 
 
-async def test_another_edit_is_left_as_it_is(guarded: Bench) -> None:
+async def test_another_edit_is_left_as_it_is(guarded: ActivityHarness) -> None:
     labels: Patch = [{"op": "add", "path": "/spec/template/metadata/labels/edited", "value": "yes"}]
     async with guard(guarded):
         await patch(guarded, [*labels, *ROLLING])
@@ -156,7 +156,7 @@ async def test_another_edit_is_left_as_it_is(guarded: Bench) -> None:
     assert found["spec"]["template"]["metadata"]["labels"]["edited"] == "yes"
 
 
-async def test_nothing_is_guarded_before_the_removal(guarded: Bench) -> None:
+async def test_nothing_is_guarded_before_the_removal(guarded: ActivityHarness) -> None:
     """There a revert means roll back, never fight."""
     await patch(guarded, ROLLING)
     async with guard(guarded, Phase.DRAINING) as ended:
@@ -164,7 +164,7 @@ async def test_nothing_is_guarded_before_the_removal(guarded: Bench) -> None:
     assert (await guarded.stateful_set())["spec"]["updateStrategy"] != ON_DELETE
 
 
-async def test_the_guard_ends_with_the_record(guarded: Bench) -> None:
+async def test_the_guard_ends_with_the_record(guarded: ActivityHarness) -> None:
     """One whose record another has taken does not write any more."""
     async with guard(guarded):
         await patch(guarded, ROLLING)
@@ -179,7 +179,9 @@ async def test_the_guard_ends_with_the_record(guarded: Bench) -> None:
 
 
 @pytest.mark.parametrize("phase", [Phase.RESTORING, Phase.VERIFYING])
-async def test_what_came_back_once_the_new_member_is_a_voter_stays_so(guarded: Bench, phase: Phase) -> None:
+async def test_what_came_back_once_the_new_member_is_a_voter_stays_so(
+    guarded: ActivityHarness, phase: Phase
+) -> None:
     target = guarded.target
     await patch(guarded, [{"op": "replace", "path": target.flag.path, "value": target.flag.original}])
     async with guard(guarded, phase):
@@ -190,7 +192,7 @@ async def test_what_came_back_once_the_new_member_is_a_voter_stays_so(guarded: B
 
 @pytest.mark.parametrize("phase", [Phase.RESTORING, Phase.VERIFYING])
 async def test_a_strategy_that_is_back_once_the_new_member_is_a_voter_is_not_guarded(
-    guarded: Bench, phase: Phase
+    guarded: ActivityHarness, phase: Phase
 ) -> None:
     await patch(guarded, ROLLING)
     async with guard(guarded, phase) as ended:
@@ -198,7 +200,7 @@ async def test_a_strategy_that_is_back_once_the_new_member_is_a_voter_is_not_gua
     assert (await guarded.stateful_set())["spec"]["updateStrategy"] != ON_DELETE
 
 
-async def test_a_guard_whose_record_is_deleted_is_begun_anew(guarded: Bench) -> None:
+async def test_a_guard_whose_record_is_deleted_is_begun_anew(guarded: ActivityHarness) -> None:
     """It may write no more, and must not look as if it did; the next attempt writes the record again."""
     await guarded.run(
         StatefulSetActivities(guarded.tools).join_existing_on_delete, guarded.input(StepInput, Phase.CLEANING)
@@ -214,7 +216,7 @@ async def test_a_guard_whose_record_is_deleted_is_begun_anew(guarded: Bench) -> 
         await until(guarded, stands(guarded))
 
 
-async def test_a_wait_under_guard_ends_with_the_record(guarded: Bench) -> None:
+async def test_a_wait_under_guard_ends_with_the_record(guarded: ActivityHarness) -> None:
     """Whoever waits for the new member has no right to go on, either."""
 
     async def wait() -> None:
@@ -231,8 +233,8 @@ async def test_a_wait_under_guard_ends_with_the_record(guarded: Bench) -> None:
         await ActivityEnvironment().run(wait)
 
 
-async def delete_record(bench: Bench) -> None:
-    namespace = bench.target.user_cluster
-    found = await bench.cluster.get(CONFIG_MAP, SETTINGS.record, namespace)
+async def delete_record(harness: ActivityHarness) -> None:
+    namespace = harness.target.user_cluster
+    found = await harness.cluster.get(CONFIG_MAP, SETTINGS.record, namespace)
     assert found is not None
-    await bench.cluster.delete(CONFIG_MAP, SETTINGS.record, namespace, uid=found["metadata"]["uid"])
+    await harness.cluster.delete(CONFIG_MAP, SETTINGS.record, namespace, uid=found["metadata"]["uid"])

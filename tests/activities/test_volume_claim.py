@@ -9,55 +9,55 @@ from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member, ReplacementTarget
 from replace_etcd.models.steps import LeftInPlace, StepInput
-from tests.support.activity_bench import Bench
-from tests.support.lab.world import World
+from tests.support.activity_harness import ActivityHarness
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 POLICY = "/spec/persistentVolumeReclaimPolicy"
 
 
 @pytest.fixture
-async def leaving(bench: Bench, world: World) -> Bench:
+async def leaving(harness: ActivityHarness, scratch: ScratchNamespace) -> ActivityHarness:
     """A replica whose volume would be deleted with its claim."""
-    claim = bench.target.claim
-    volume = await world.volume(claim, bench.target.node)
+    claim = harness.target.claim
+    volume = await scratch.volume(claim, harness.target.node)
     delete = [{"op": "replace", "path": POLICY, "value": "Delete"}]
-    await bench.cluster.patch(VOLUME, volume, None, delete)
-    found = await bench.cluster.get(CLAIM, claim, world.namespace)
+    await harness.cluster.patch(VOLUME, volume, None, delete)
+    found = await harness.cluster.get(CLAIM, claim, scratch.namespace)
     assert found is not None
     facts = {"claim_uid": found["metadata"]["uid"], "volume_to_leave": volume, "node_ready": False}
-    bench.target = bench.target.model_copy(update=facts)
-    await bench.claim()
-    return bench
+    harness.target = harness.target.model_copy(update=facts)
+    await harness.claim()
+    return harness
 
 
-async def release(bench: Bench, monkeypatch: pytest.MonkeyPatch, *listed: Member) -> LeftInPlace:
+async def release(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *listed: Member) -> LeftInPlace:
     """Release it, while the survivors list these members."""
-    activities = VolumeClaimActivities(bench.tools)
+    activities = VolumeClaimActivities(harness.tools)
 
     async def members(_: ReplacementTarget) -> list[Member]:
         return list(listed)
 
     monkeypatch.setattr(activities._survivors, "members", members)
-    return await bench.run(activities.release_volume_claim, bench.input(StepInput, Phase.CLEANING))
+    return await harness.run(activities.release_volume_claim, harness.input(StepInput, Phase.CLEANING))
 
 
 async def test_the_volume_outlives_its_claim_and_says_why(
-    leaving: Bench, world: World, monkeypatch: pytest.MonkeyPatch
+    leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("activities.volume_claim.PLACED_SECONDS", 0.5)
     with pytest.raises(NotYet, match="has no node yet"):
         await release(leaving, monkeypatch)
-    assert await leaving.cluster.get(CLAIM, leaving.target.claim, world.namespace) is None
+    assert await leaving.cluster.get(CLAIM, leaving.target.claim, scratch.namespace) is None
     # Its successor is left alone by the next attempt.
-    await world.volume(leaving.target.claim, elsewhere := await world.node("elsewhere"))
-    new = await leaving.cluster.get(CLAIM, leaving.target.claim, world.namespace)
-    pod = await world.pod(leaving.target.replica, nodeName=elsewhere)
+    await scratch.volume(leaving.target.claim, elsewhere := await scratch.node("elsewhere"))
+    new = await leaving.cluster.get(CLAIM, leaving.target.claim, scratch.namespace)
+    pod = await scratch.pod(leaving.target.replica, nodeName=elsewhere)
     done = await release(leaving, monkeypatch)
     assert done.note == f"{leaving.target.replica} is on {elsewhere} now, with a new volume"
-    assert (await leaving.cluster.get(CLAIM, leaving.target.claim, world.namespace) or {})["metadata"][
+    assert (await leaving.cluster.get(CLAIM, leaving.target.claim, scratch.namespace) or {})["metadata"][
         "uid"
     ] == (new or {})["metadata"]["uid"]
-    found = await leaving.cluster.get(POD, leaving.target.replica, world.namespace)
+    found = await leaving.cluster.get(POD, leaving.target.replica, scratch.namespace)
     assert (found or {})["metadata"]["uid"] == pod["metadata"]["uid"]
     volume = await leaving.cluster.get(VOLUME, leaving.target.volume_to_leave)
     assert volume is not None
@@ -66,14 +66,14 @@ async def test_the_volume_outlives_its_claim_and_says_why(
 
 
 async def test_a_member_that_is_still_listed_keeps_its_claim(
-    leaving: Bench, world: World, monkeypatch: pytest.MonkeyPatch
+    leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On an empty volume it would rejoin without the votes that it gave."""
     target = leaving.target
     listed = Member(id=target.member_id, name=target.member_name, peer_urls=target.peer_urls)
     with pytest.raises(PreconditionFailed, match="still listed"):
         await release(leaving, monkeypatch, listed)
-    claim = await leaving.cluster.get(CLAIM, target.claim, world.namespace)
+    claim = await leaving.cluster.get(CLAIM, target.claim, scratch.namespace)
     volume = await leaving.cluster.get(VOLUME, target.volume_to_leave)
     assert claim is not None
     assert "deletionTimestamp" not in claim["metadata"]

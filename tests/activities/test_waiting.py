@@ -12,15 +12,15 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import NewMemberInput
-from tests.support.activity_bench import Bench
+from tests.support.activity_harness import ActivityHarness
 from tests.support.scripted_etcd import status_of
 
 
 async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_never_ready(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await bench.claim()
-    activities, indexes = EtcdMemberActivities(bench.tools), itertools.count()
+    await harness.claim()
+    activities, indexes = EtcdMemberActivities(harness.tools), itertools.count()
 
     async def members(*_: object) -> list[Member]:
         return [Member(id="b2", name="kube-etcd-1", peer_urls=[])]
@@ -31,16 +31,16 @@ async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_n
 
     monkeypatch.setattr(activities._survivors, "agreed_members", members)
     monkeypatch.setattr(activities._survivors, "status", status)
-    input = bench.input(NewMemberInput, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
+    input = harness.input(NewMemberInput, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
     with pytest.raises(NoProgress):
-        await bench.run(activities.wait_for_voter, input)
+        await harness.run(activities.wait_for_voter, input)
     assert next(indexes) > 1
 
 
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
-async def test_a_hundred_watches_keep_out_no_other_request(bench: Bench) -> None:
+async def test_a_hundred_watches_keep_out_no_other_request(harness: ActivityHarness) -> None:
     """As of so many replacements that wait for one node: each watch has a connection for as long as it lasts."""
-    node, seen = bench.target.node, dict.fromkeys(range(120), 0)
+    node, seen = harness.target.node, dict.fromkeys(range(120), 0)
 
     async def watch(number: int) -> None:
         def look(_: object) -> bool:
@@ -49,7 +49,7 @@ async def test_a_hundred_watches_keep_out_no_other_request(bench: Bench) -> None
             )
             return False
 
-        await bench.cluster.wait_for(NODE, node, None, look, seconds=90)
+        await harness.cluster.wait_for(NODE, node, None, look, seconds=90)
 
     async def until_seen(times: int) -> None:
         async with asyncio.timeout(30):
@@ -60,7 +60,7 @@ async def test_a_hundred_watches_keep_out_no_other_request(bench: Bench) -> None
     try:
         await until_seen(1)
         change: Patch = [{"op": "add", "path": "/metadata/annotations", "value": {"seen": "by all"}}]
-        await bench.cluster.patch(NODE, node, None, change)
+        await harness.cluster.patch(NODE, node, None, change)
         await until_seen(2)
     finally:
         for watching in watches:

@@ -19,19 +19,7 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput
-from tests.support.attack import (
-    FAILED,
-    POLL,
-    SURVIVORS,
-    UTILITY,
-    Attack,
-    Handle,
-    arrived,
-    attack,
-    beside_the_member,
-    newer_etcd,
-    until,
-)
+from tests.support.backends.lab import newer_etcd
 from tests.support.faults.proxy import Held, Passage, Rule, answers, on
 from tests.support.janitor import restore
 from tests.support.meddling import (
@@ -43,7 +31,21 @@ from tests.support.meddling import (
     pod_uids,
     record_of,
 )
-from tests.support.scene import NAMESPACE, WITHIN, as_before, nothing_lost, replaced
+from tests.support.product import (
+    FAILED,
+    NAMESPACE,
+    POLL,
+    SURVIVORS,
+    WITHIN,
+    Handle,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_behind_proxy,
+    replaced,
+    until,
+)
+from tests.support.stale_attempts import UTILITY, arrived, recreate_utility_pod
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
 
@@ -55,50 +57,52 @@ ANY_EXEC_IN_FAILED = f"pods/{FAILED}/exec"
 
 async def test_a_voter_of_the_new_life_is_never_wiped(tmp_path: Path) -> None:
     """It has voted under its id: with its data gone it could vote otherwise, and acknowledged writes be lost."""
-    async with attack(tmp_path) as scene:
-        await scene.destroy()
-        handle = await scene.start(limits={"rejoin": "PT15S"})
-        await scene.has_done(handle, "remove_member")
-        scene.on_the_wire(
+    async with product_behind_proxy(tmp_path) as product:
+        await product.destroy()
+        handle = await product.start(limits={"rejoin": "PT15S"})
+        await product.until_step_done(handle, "remove_member")
+        product.set_proxy_rules(
             Rule(on(path=ANY_EXEC_IN_FAILED), answers(500), times=None)
         )  # it is not seen to serve
-        await scene.has_done(handle, "promote_member")
-        members, inode = await scene.members(), await _inode(scene)
-        await scene.lab.destroy(FAILED, "corrupt-db")
-        await held(scene, handle)
+        await product.until_step_done(handle, "promote_member")
+        members, inode = await product.members(), await _inode(product)
+        await product.lab.destroy(FAILED, "corrupt-db")
+        await held(product, handle)
 
         await handle.execute_update("resolve", {"choice": "retry", "by": "test"})
-        await scene.reach(handle, "restart_replaced_pod")
-        assert "remove_member" not in await _steps_since_held(scene, handle)
-        await scene.worker.kill()  # with it goes what would put back at once what an ended run has left
+        await product.reach(handle, "restart_replaced_pod")
+        assert "remove_member" not in await _steps_since_held(product, handle)
+        await product.worker.kill()  # with it goes what would put back at once what an ended run has left
         await handle.terminate()
 
-        input = await scene.order_of(handle, "clean_data_directory", UtilityPodInput)
-        beside = await beside_the_member(scene, input)
+        input = await product.input_of(handle, "clean_data_directory", UtilityPodInput)
+        beside = await recreate_utility_pod(product, input)
         newest = input.fence.model_copy(update={"generation": 1000})
         again = input.model_copy(update={"fence": newest, "utility_uid": beside.uid, "member_inode": inode})
         with pytest.raises(PreconditionFailed, match="is still listed with this name"):
-            await scene.late(DataDirectoryActivities(scene.tools).clean_data_directory, again)
+            await product.run_stale_attempt(
+                DataDirectoryActivities(await product.toolbox()).clean_data_directory, again
+            )
         assert await beside.inode() == inode
-        assert await scene.members() == members
-        nothing_lost(await scene.judgement())
+        assert await product.members() == members
+        nothing_lost(await product.judgement())
 
 
 async def test_a_removal_applied_after_its_time_out_is_found_in_the_list(tmp_path: Path) -> None:
     """A survivor stalls while the command is on its way: it times out, and is applied when the survivor goes on."""
-    async with attack(tmp_path) as scene:
-        stall = Stall(scene.lab)
-        scene.on_the_wire(Rule(on(path=REMOVAL), stall, times=None))
-        await scene.lead(LEADER)
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.reach(handle, "remove_member")
-        await scene.tries_again(handle)
+    async with product_behind_proxy(tmp_path) as product:
+        stall = Stall(product.lab)
+        product.set_proxy_rules(Rule(on(path=REMOVAL), stall, times=None))
+        await product.move_leader(LEADER)
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, "remove_member")
+        await product.until_retry(handle)
         assert stall.commands == 1, "it timed out"
-        await scene.lab.signal_member(FOLLOWER, "cont")
-        result = await scene.result(handle)
+        await product.lab.signal_member(FOLLOWER, "cont")
+        result = await product.result(handle)
         assert stall.commands == 1, "it was applied all the same: there was nothing to send again"
-        report = await scene.judgement()
+        report = await product.judgement()
     replaced(result, report)
 
 
@@ -128,42 +132,42 @@ async def test_a_member_that_recovers_after_a_removal_that_was_lost_gets_everyth
 
     It serves with `existing` by then: it is restarted where its node takes it back, and where not it is let live.
     """
-    async with attack(tmp_path) as scene:
-        stall = Stall(scene.lab, passes=False)
-        scene.on_the_wire(Rule(on(path=REMOVAL), stall, times=None))
-        await scene.lead(LEADER)
-        await scene.destroy(fault="hang")
-        handle = await scene.start()
-        await scene.reach(handle, "remove_member")
-        await scene.tries_again(handle)
+    async with product_behind_proxy(tmp_path) as product:
+        stall = Stall(product.lab, passes=False)
+        product.set_proxy_rules(Rule(on(path=REMOVAL), stall, times=None))
+        await product.move_leader(LEADER)
+        await product.destroy(fault="hang")
+        handle = await product.start()
+        await product.reach(handle, "remove_member")
+        await product.until_retry(handle)
         await handle.terminate("a test")
-        rested = await restore(scene.client)
+        rested = await restore(product.client)
         assert "nobody can tell whether the member is removed: the node stays cordoned" in rested.reason
-        assert (await record_of(scene)).outcome is Outcome.INTERRUPTED
-        assert (await restore(scene.client)).outcome is None, "the sweeps leave it as it is"
+        assert (await record_of(product)).outcome is Outcome.INTERRUPTED
+        assert (await restore(product.client)).outcome is None, "the sweeps leave it as it is"
 
-        await scene.lab.signal_member(FOLLOWER, "cont")
+        await product.lab.signal_member(FOLLOWER, "cont")
         await patch_node(
-            scene, lambda _: [{"op": "replace", "path": "/spec/unschedulable", "value": False}]
+            product, lambda _: [{"op": "replace", "path": "/spec/unschedulable", "value": False}]
         )  # by hand
-        await until(lambda: _all_serve(scene))
-        refused = await scene.result(await scene.start(dry_run=True))
+        await until(lambda: _all_serve(product))
+        refused = await product.result(await product.start(dry_run=True))
         assert "replace-etcd take-over user-cluster-1" in refused.reason
-        served = (await pod_uids(scene))[FAILED]
+        served = (await pod_uids(product))[FAILED]
         if node == "cordoned by another":
-            await annotate(scene, ANOTHER, "cordoned")
+            await annotate(product, ANOTHER, "cordoned")
             await patch_node(
-                scene, lambda _: [{"op": "replace", "path": "/spec/unschedulable", "value": True}]
+                product, lambda _: [{"op": "replace", "path": "/spec/unschedulable", "value": True}]
             )
-        back = await restore(scene.client, take_over="it has recovered")
+        back = await restore(product.client, take_over="it has recovered")
         assert (back.workflow_id, back.run_id) == (handle.id, handle.first_execution_run_id)
         assert "before that: replace-etcd.user-cluster-1 was ended from outside" in back.reason
-        restarted = (await pod_uids(scene))[FAILED] != served
+        restarted = (await pod_uids(product))[FAILED] != served
         if node == "schedulable":
             assert restarted
             assert back.reason.endswith("everything is back")
-            await nothing_left(scene)
-        report = await scene.judgement()
+            await nothing_left(product)
+        report = await product.judgement()
     assert stall.commands > 0
     nothing_lost(report)
     assert all(member.healthy for member in report.members)
@@ -179,19 +183,19 @@ async def test_a_member_that_recovers_after_a_removal_that_was_lost_gets_everyth
         assert back.reason.endswith(f"everything is back, but: {left}")
 
 
-async def _all_serve(scene: Attack) -> bool:
-    members = (await scene.lab.status()).members
+async def _all_serve(product: ProductHarness) -> bool:
+    members = (await product.lab.status()).members
     return len(members) == len(SURVIVORS) + 1 and all(member.healthy for member in members)
 
 
 async def test_a_pod_that_comes_to_the_volume_with_the_removal_is_evicted_once_more(tmp_path: Path) -> None:
     """Somebody uncordons the node when every look is over: the removed member's pod starts beside the utility Pod."""
-    async with attack(tmp_path) as scene:
-        uncordon = Uncordon(scene)
-        scene.on_the_wire(Rule(on(path=REMOVAL), uncordon))
-        await scene.destroy()
-        handle = await scene.start(drain="replica")
-        result = await scene.result(handle)
+    async with product_behind_proxy(tmp_path) as product:
+        uncordon = Uncordon(product)
+        product.set_proxy_rules(Rule(on(path=REMOVAL), uncordon))
+        await product.destroy()
+        handle = await product.start(drain="replica")
+        result = await product.result(handle)
         assert uncordon.met == NODE_OF_FAILED
         made = [
             step.name for step in result.steps if step.name in ("create_utility_pod", "clean_data_directory")
@@ -203,54 +207,54 @@ async def test_a_pod_that_comes_to_the_volume_with_the_removal_is_evicted_once_m
             "clean_data_directory",
         ]
         assert "note_hold" not in [step.name for step in result.steps], "nobody had to be asked"
-        report = await scene.judgement()
+        report = await product.judgement()
     replaced(result, report)
 
 
 class Uncordon:
     """Uncordons the node right before a removal is sent, and lets the pod start there."""
 
-    def __init__(self, scene: Attack) -> None:
-        self._scene = scene
+    def __init__(self, product: ProductHarness) -> None:
+        self._product = product
         self.met = ""
 
     async def __call__(self, passage: Passage) -> web.StreamResponse:
         await patch_node(
-            self._scene, lambda _: [{"op": "add", "path": "/spec/unschedulable", "value": False}]
+            self._product, lambda _: [{"op": "add", "path": "/spec/unschedulable", "value": False}]
         )
         await until(self._is_there)
         return await passage.through()
 
     async def _is_there(self) -> bool:
-        pod = await self._scene.cluster.get(POD, FAILED, NAMESPACE)
+        pod = await self._product.cluster.get(POD, FAILED, NAMESPACE)
         self.met = pod["spec"].get("nodeName", "") if pod else ""
         return bool(self.met)
 
 
 async def test_a_member_that_recovers_before_its_eviction_is_let_live(tmp_path: Path) -> None:
     """Between preflight and eviction: while somebody is asked, and while it is probed once more."""
-    async with attack(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="20") as scene:
-        await scene.destroy(fault="hang")
-        before = await scene.world()
-        handle = await scene.start(require_approval=True)
-        await _asks(scene, handle)
-        await scene.lab.signal_member(FAILED, "cont")
+    async with product_behind_proxy(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="20") as product:
+        await product.destroy(fault="hang")
+        before = await product.cluster_state()
+        handle = await product.start(require_approval=True)
+        await _asks(product, handle)
+        await product.lab.signal_member(FAILED, "cont")
         await handle.execute_update("approve", {"approver": "test"})
-        result = await scene.result(handle)
+        result = await product.result(handle)
         assert result.outcome is Outcome.REFUSED, result.reason
-        assert await scene.world() == before
+        assert await product.cluster_state() == before
 
-        await scene.destroy(fault="hang")
-        handle = await scene.start()
-        await scene.reach(handle, "watch_failed_member")
-        await scene.lab.signal_member(FAILED, "cont")
-        result = await scene.result(handle)
+        await product.destroy(fault="hang")
+        handle = await product.start()
+        await product.reach(handle, "watch_failed_member")
+        await product.lab.signal_member(FAILED, "cont")
+        result = await product.result(handle)
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
         assert "answers again" in result.reason
-        after = await scene.world()
+        after = await product.cluster_state()
         assert after["pods"] == before["pods"], "nothing was evicted"
         assert (after["nodes"], after["record"]) == (before["nodes"], None)
-        report = await scene.judgement()
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
     assert all(member.healthy for member in report.members)
@@ -259,84 +263,86 @@ async def test_a_member_that_recovers_before_its_eviction_is_let_live(tmp_path: 
 async def test_no_survivor_is_drained_away_from_a_learner(tmp_path: Path) -> None:
     """A learner that is Ready counts as a healthy pod, and the budget as it was would admit the eviction."""
     promotion = Held()
-    async with attack(tmp_path) as scene:
-        scene.on_the_wire(Rule(on(path=PROMOTION), promotion, times=None))
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.has_done(handle, "protect_survivors")
-        drain = asyncio.create_task(_drain_survivors(scene))
-        await until(lambda: _learner_is_ready(scene))
+    async with product_behind_proxy(tmp_path) as product:
+        product.set_proxy_rules(Rule(on(path=PROMOTION), promotion, times=None))
+        await product.destroy()
+        handle = await product.start()
+        await product.until_step_done(handle, "protect_survivors")
+        drain = asyncio.create_task(_drain_survivors(product))
+        await until(lambda: _learner_is_ready(product))
         for survivor in SURVIVORS:
-            assert await _evict(scene, survivor) == 429
+            assert await _evict(product, survivor) == 429
         promotion.release()
-        await scene.has_done(handle, "wait_for_voter")
+        await product.until_step_done(handle, "wait_for_voter")
         drain.cancel()
         with suppress(asyncio.CancelledError):
             await drain
-        result = await scene.result(handle)
-        report = await scene.judgement()
+        result = await product.result(handle)
+        report = await product.judgement()
     replaced(result, report)
 
 
-async def _drain_survivors(scene: Attack) -> None:
+async def _drain_survivors(product: ProductHarness) -> None:
     """Somebody drains both survivors' nodes, and is as patient as kubectl is."""
     while True:
         for survivor in SURVIVORS:
-            assert await _evict(scene, survivor) == 429
+            assert await _evict(product, survivor) == 429
         await asyncio.sleep(POLL)
 
 
-async def _evict(scene: Attack, pod: str) -> int:
-    found = await scene.cluster.get(POD, pod, NAMESPACE)
+async def _evict(product: ProductHarness, pod: str) -> int:
+    found = await product.cluster.get(POD, pod, NAMESPACE)
     assert found is not None
-    return (await scene.cluster.evict(NAMESPACE, pod, uid=found["metadata"]["uid"])).status
+    return (await product.cluster.evict(NAMESPACE, pod, uid=found["metadata"]["uid"])).status
 
 
-async def _learner_is_ready(scene: Attack) -> bool:
-    pod = await scene.cluster.get(POD, FAILED, NAMESPACE)
-    learners = [member for member in (await scene.lab.status()).members if member.learner and member.started]
+async def _learner_is_ready(product: ProductHarness) -> bool:
+    pod = await product.cluster.get(POD, FAILED, NAMESPACE)
+    learners = [
+        member for member in (await product.lab.status()).members if member.learner and member.started
+    ]
     return is_ready(pod) and len(learners) == 1
 
 
 async def test_nospace_of_the_failed_member_is_disarmed_when_it_is_removed(tmp_path: Path) -> None:
     """Its alarm outlives it in etcd: without a disarm every write stays refused."""
-    async with attack(tmp_path) as scene:
-        await _raise_nospace(scene)
-        await scene.destroy()
-        refused = await scene.etcdctl(LEADER, "put", "a", "b")
+    async with product_behind_proxy(tmp_path) as product:
+        await _raise_nospace(product)
+        await product.destroy()
+        refused = await product.etcdctl(LEADER, "put", "a", "b")
         assert "space exceeded" in refused.stderr
-        result = await scene.result(await scene.start())
+        result = await product.result(await product.start())
         assert any(step.name == "disarm_alarm_of_removed_member" for step in result.steps)
-        written = await scene.etcdctl(LEADER, "put", "a", "b")
+        written = await product.etcdctl(LEADER, "put", "a", "b")
         assert written.exit_code == 0, written.stderr
-        report = await scene.judgement()
+        report = await product.judgement()
     replaced(result, report)
 
 
-async def _raise_nospace(scene: Attack) -> None:
+async def _raise_nospace(product: ProductHarness) -> None:
     """Let the member run with a quota of its own, too small, for as long as it takes to raise the alarm."""
-    spec = (await scene.stateful_set())["spec"]
+    spec = (await product.stateful_set())["spec"]
     arguments = spec["template"]["spec"]["containers"][0]["args"]
     number, quota = next((n, word) for n, word in enumerate(arguments) if "quota" in word)
     place = f"/spec/template/spec/containers/0/args/{number}"
     small = [_put(place, "--quota-backend-bytes=1000"), _put("/spec/updateStrategy", ON_DELETE)]
-    await scene.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, small)
-    pod = await scene.cluster.get(POD, FAILED, NAMESPACE)
+    await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, small)
+    pod = await product.cluster.get(POD, FAILED, NAMESPACE)
     assert pod is not None
-    await scene.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
+    await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
 
     async def raised() -> bool:
         with suppress(NotStarted, OutcomeUnknown):  # it is between its two lives
-            await scene.etcdctl(FAILED, "put", "more", "than the quota")
-        alarms = await scene.etcdctl(LEADER, "alarm", "list", "-w", "json")
+            await product.etcdctl(FAILED, "put", "more", "than the quota")
+        alarms = await product.etcdctl(LEADER, "alarm", "list", "-w", "json")
         return bool(parse_alarms(alarms.stdout))
 
     await until(raised)
     as_it_was = [_put(place, quota), _put("/spec/updateStrategy", spec["updateStrategy"])]
-    await scene.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, as_it_was)
+    await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, as_it_was)
 
     async def runs_as_before() -> bool:
-        pod = await scene.cluster.get(POD, FAILED, NAMESPACE)
+        pod = await product.cluster.get(POD, FAILED, NAMESPACE)
         return pod is not None and is_ready(pod) and quota in pod["spec"]["containers"][0]["args"]
 
     await until(runs_as_before)
@@ -351,14 +357,14 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
 
     The member has to fail for longer than Kubernetes can have recorded by then, or it is not watched.
     """
-    async with attack(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="100") as scene:
-        await scene.destroy()
-        before = await scene.world()
-        handle = await scene.start()
-        await scene.reach(handle, "watch_failed_member")
-        await scene.lab.signal_member(FOLLOWER, "stop")
-        await scene.tries_again(handle)
-        pod = await scene.cluster.get(POD, FAILED, NAMESPACE)
+    async with product_behind_proxy(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="100") as product:
+        await product.destroy()
+        before = await product.cluster_state()
+        handle = await product.start()
+        await product.reach(handle, "watch_failed_member")
+        await product.lab.signal_member(FOLLOWER, "stop")
+        await product.until_retry(handle)
+        pod = await product.cluster.get(POD, FAILED, NAMESPACE)
         assert pod is not None
         assert (FAILED, pod["metadata"]["uid"]) in before["pods"], "nothing was evicted"
         await handle.execute_update("abort", {"by": "test", "reason": "the quorum is lost"})
@@ -366,10 +372,10 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
             async with asyncio.timeout(WITHIN):
                 await handle.result()
         assert isinstance(caught.value.cause, CancelledError)
-        after = await scene.world()
+        after = await product.cluster_state()
         assert (after["pods"], after["nodes"], after["record"]) == (before["pods"], before["nodes"], None)
-        await scene.lab.signal_member(FOLLOWER, "cont")
-        report = await scene.judgement()
+        await product.lab.signal_member(FOLLOWER, "cont")
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
     assert len(report.members) == 3
@@ -378,36 +384,36 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
 async def test_a_second_member_that_dies_after_the_removal_is_waited_for(tmp_path: Path) -> None:
     """Two members are left, and one of them stalls: no quorum, no way back; it goes on where the member does."""
     wipe = Held()
-    async with attack(tmp_path) as scene:
-        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
-        await scene.destroy()
-        handle = await scene.start()
+    async with product_behind_proxy(tmp_path) as product:
+        product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
+        await product.destroy()
+        handle = await product.start()
         await arrived(wipe)
-        await scene.lab.signal_member(FOLLOWER, "stop")
+        await product.lab.signal_member(FOLLOWER, "stop")
         wipe.release()
-        await scene.reach(handle, "add_member")
-        await scene.tries_again(handle)
-        assert (await scene.progress(handle)).outcome is None
-        await scene.lab.signal_member(FOLLOWER, "cont")
-        result = await scene.result(handle)
-        report = await scene.judgement()
+        await product.reach(handle, "add_member")
+        await product.until_retry(handle)
+        assert (await product.progress(handle)).outcome is None
+        await product.lab.signal_member(FOLLOWER, "cont")
+        result = await product.result(handle)
+        report = await product.judgement()
     replaced(result, report)
 
 
 async def test_of_five_members_one_that_failed_is_replaced_and_two_are_refused(tmp_path: Path) -> None:
     """Five bear two failures, and a replacement needs one of them: a second failure is a recovery from data loss."""
-    async with attack(tmp_path, newer_etcd(members=5)) as scene:
-        await scene.destroy()
-        await scene.lab.signal_member("kube-etcd-3", "stop")
-        before = await scene.world()
-        result = await scene.result(await scene.start())
+    async with product_behind_proxy(tmp_path, newer_etcd(members=5)) as product:
+        await product.destroy()
+        await product.lab.signal_member("kube-etcd-3", "stop")
+        before = await product.cluster_state()
+        result = await product.result(await product.start())
         assert result.outcome is Outcome.REFUSED, result.reason
         assert "exactly one failed member" in result.reason
-        assert await scene.world() == before
+        assert await product.cluster_state() == before
 
-        await scene.lab.signal_member("kube-etcd-3", "cont")
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+        await product.lab.signal_member("kube-etcd-3", "cont")
+        result = await product.result(await product.start())
+        report = await product.judgement()
     replaced(result, report, members=5)
     assert report.after.pdb_spec == {**(report.before.pdb_spec or {}), "minAvailable": 3}
 
@@ -415,21 +421,23 @@ async def test_of_five_members_one_that_failed_is_replaced_and_two_are_refused(t
 async def test_a_snapshot_that_finds_no_room_is_not_taken(tmp_path: Path) -> None:
     """Neither where the worker keeps it nor on the node of the utility Pod: nothing is removed without it."""
     lab = newer_etcd(ephemeral_storage="4MiB")
-    async with attack(tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR="/proc") as scene:  # it has no room at all
-        await scene.destroy()
-        before, members = await scene.world(), await scene.members()
-        result = await scene.result(await scene.start(require_snapshot=True))
+    async with product_behind_proxy(
+        tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR="/proc"
+    ) as product:  # it has no room at all
+        await product.destroy()
+        before, members = await product.cluster_state(), await product.members()
+        result = await product.result(await product.start(require_snapshot=True))
         assert result.outcome is not Outcome.REPLACED
         assert "/proc" in result.reason
-        assert (await scene.world())["pods"] == before["pods"]
+        assert (await product.cluster_state())["pods"] == before["pods"]
 
-        await scene.change_worker(REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
-        result = await scene.result(await scene.start(require_snapshot=True))
+        await product.replace_worker(REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
+        result = await product.result(await product.start(require_snapshot=True))
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
         assert "ephemeral storage" in result.reason
-        assert await scene.members() == members
-        assert (await scene.world())["record"] is None
-        report = await scene.judgement()
+        assert await product.members() == members
+        assert (await product.cluster_state())["record"] is None
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
 
@@ -437,51 +445,51 @@ async def test_a_snapshot_that_finds_no_room_is_not_taken(tmp_path: Path) -> Non
 async def test_a_snapshot_takes_no_room_on_a_survivor(tmp_path: Path) -> None:
     """A volume that runs full ends the member, and with one failed already the quorum."""
     lab = newer_etcd(disk_size="220MiB", database_size="24MB")
-    async with attack(tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as scene:
-        left = {survivor: await _fill_up(scene, survivor) for survivor in SURVIVORS}
-        await scene.destroy()
-        result = await scene.result(await scene.start(require_snapshot=True))
+    async with product_behind_proxy(tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
+        left = {survivor: await _fill_up(product, survivor) for survivor in SURVIVORS}
+        await product.destroy()
+        result = await product.result(await product.start(require_snapshot=True))
         assert result.snapshot is not None
         assert all(result.snapshot.size > bytes_left for bytes_left in left.values())
-        report = await scene.judgement()
+        report = await product.judgement()
     replaced(result, report)
 
 
-async def _fill_up(scene: Attack, pod: str) -> int:
+async def _fill_up(product: ProductHarness, pod: str) -> int:
     """Leave a member's volume 8 MiB; returns the bytes that are free then."""
     fill = """
     free=$(df -Pk /var/lib/etcd | awk 'END { print $4 }')
     head -c "$(( (free - 8192) * 1024 ))" /dev/zero >/var/lib/etcd/filler
     df -Pk /var/lib/etcd | awk 'END { print $4 * 1024 }'
     """
-    answer = await scene.cluster.execute(NAMESPACE, pod, "kube-etcd", ["/bin/sh", "-c", fill], seconds=60)
+    answer = await product.cluster.execute(NAMESPACE, pod, "kube-etcd", ["/bin/sh", "-c", fill], seconds=60)
     assert answer.exit_code == 0, answer.stderr
     return int(answer.stdout)
 
 
-async def held(scene: Attack, handle: Handle) -> None:
+async def held(product: ProductHarness, handle: Handle) -> None:
     """Wait until the replacement asks what to do."""
 
     async def asks() -> bool:
-        return (await scene.progress(handle)).waiting_for == "resolve"
+        return (await product.progress(handle)).waiting_for == "resolve"
 
     await until(asks)
-    assert (await scene.progress(handle)).phase is Phase.HELD
+    assert (await product.progress(handle)).phase is Phase.HELD
 
 
-async def _asks(scene: Attack, handle: Handle) -> None:
+async def _asks(product: ProductHarness, handle: Handle) -> None:
     async def waits() -> bool:
-        return (await scene.progress(handle)).waiting_for == "approval"
+        return (await product.progress(handle)).waiting_for == "approval"
 
     await until(waits)
 
 
-async def _steps_since_held(scene: Attack, handle: Handle) -> list[str]:
-    steps = [step.name for step in (await scene.progress(handle)).steps]
+async def _steps_since_held(product: ProductHarness, handle: Handle) -> list[str]:
+    steps = [step.name for step in (await product.progress(handle)).steps]
     return steps[steps.index("note_hold") :]
 
 
-async def _inode(scene: Attack) -> str:
+async def _inode(product: ProductHarness) -> str:
     """The inode of the new member's `member/`."""
     command = ["/bin/sh", "-c", "stat -c %i /var/lib/etcd/member"]
-    return (await scene.cluster.execute(NAMESPACE, FAILED, "kube-etcd", command, seconds=30)).stdout.strip()
+    return (await product.cluster.execute(NAMESPACE, FAILED, "kube-etcd", command, seconds=30)).stdout.strip()

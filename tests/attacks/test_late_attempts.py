@@ -15,9 +15,18 @@ from replace_etcd.errors import Invalid, LockLost, RemovalDidNotStart
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepInput, UtilityPodInput
-from tests.support.attack import FAILED, UTILITY, Attack, Late, attack, beside_the_member, until
 from tests.support.faults.proxy import Held, Rule, answers, on
-from tests.support.scene import NAMESPACE, as_before, nothing_lost, replaced
+from tests.support.product import (
+    FAILED,
+    NAMESPACE,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_behind_proxy,
+    replaced,
+    until,
+)
+from tests.support.stale_attempts import UTILITY, Delayed, recreate_utility_pod
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
@@ -28,54 +37,54 @@ EDIT = r"statefulsets/kube-etcd(\?|$)"
 @pytest.mark.needs("time")
 async def test_a_removal_that_comes_after_the_new_member_joined_removes_nobody(tmp_path: Path) -> None:
     """The command names a literal id, which is listed no more; and the order is late, wherever the run is by then."""
-    removal, flag_back = Late(), Held()
-    async with attack(tmp_path) as scene:
-        scene.on_the_wire(
+    removal, flag_back = Delayed(), Held()
+    async with product_behind_proxy(tmp_path) as product:
+        product.set_proxy_rules(
             Rule(on(path=REMOVAL), removal), Rule(on(method="PATCH", path=EDIT, nth=2), flag_back)
         )
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.has_done(handle, "wait_for_voter")
-        members = await scene.members()
+        await product.destroy()
+        handle = await product.start()
+        await product.until_step_done(handle, "wait_for_voter")
+        members = await product.members()
         assert len(members) == 3
-        input = await scene.order_of(handle, "remove_member", StepInput)
-        remove = EtcdMemberActivities(scene.tools).remove_member
+        input = await product.input_of(handle, "remove_member", StepInput)
+        remove = EtcdMemberActivities(await product.toolbox()).remove_member
 
         await removal.act()
         with pytest.raises(LockLost):
-            await scene.late(remove, input)
-        assert await scene.members() == members, "the new member stays"
+            await product.run_stale_attempt(remove, input)
+        assert await product.members() == members, "the new member stays"
 
         flag_back.release()
-        result = await scene.result(handle)
+        result = await product.result(handle)
         with pytest.raises(RemovalDidNotStart, match="somebody deleted the record"):
-            await scene.late(remove, input)
-        assert await scene.members() == members
-        report = await scene.judgement()
+            await product.run_stale_attempt(remove, input)
+        assert await product.members() == members
+        report = await product.judgement()
     replaced(result, report)
 
 
 @pytest.mark.needs("time")
 async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_path: Path) -> None:
     """The object looks as it did when the patch was made; only its version tells that it was put back since."""
-    patch = Late()
-    async with attack(tmp_path) as scene:
-        await scene.destroy(fault="hang")
-        await until(lambda: _is_down(scene))  # nothing else moves the StatefulSet's version from here on
-        scene.on_the_wire(
+    patch = Delayed()
+    async with product_behind_proxy(tmp_path) as product:
+        await product.destroy(fault="hang")
+        await until(lambda: _is_down(product))  # nothing else moves the StatefulSet's version from here on
+        product.set_proxy_rules(
             Rule(on(method="PATCH", path=EDIT), patch), Rule(on(method="PATCH", path=EDIT), answers(403))
         )
-        result = await scene.result(await scene.start())
+        result = await product.result(await product.start())
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
-        before = await scene.world()
+        before = await product.cluster_state()
 
         await patch.act()
-        assert await scene.world() == before
+        assert await product.cluster_state() == before
         assert patch.call is not None
         with pytest.raises(Invalid):
-            await scene.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, json.loads(patch.call.body))
+            await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, json.loads(patch.call.body))
         assert before["record"] is None
-        report = await scene.judgement()
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
 
@@ -83,21 +92,23 @@ async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_pa
 @pytest.mark.needs("time")
 async def test_a_wipe_that_comes_when_the_new_member_runs_wipes_nothing(tmp_path: Path) -> None:
     """Every health check would pass after such a wipe, until the member's next restart: so it is restarted."""
-    wipe = Late()
-    async with attack(tmp_path) as scene:
-        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
-        await scene.destroy()
-        handle = await scene.start()
-        result = await scene.result(handle)
+    wipe = Delayed()
+    async with product_behind_proxy(tmp_path) as product:
+        product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
+        await product.destroy()
+        handle = await product.start()
+        result = await product.result(handle)
         assert result.outcome is Outcome.REPLACED, result.reason
-        input = await scene.order_of(handle, "clean_data_directory", UtilityPodInput)
-        before = await scene.world()
+        input = await product.input_of(handle, "clean_data_directory", UtilityPodInput)
+        before = await product.cluster_state()
 
         with pytest.raises(LockLost):
-            await scene.late(DataDirectoryActivities(scene.tools).clean_data_directory, input)
-        assert await scene.world() == before, "no record, no cordon"
+            await product.run_stale_attempt(
+                DataDirectoryActivities(await product.toolbox()).clean_data_directory, input
+            )
+        assert await product.cluster_state() == before, "no record, no cordon"
 
-        beside = await beside_the_member(scene, input)
+        beside = await recreate_utility_pod(product, input)
         await wipe.act()  # the command that was held, in a Pod of the same name
         assert await beside.wipe(uid=input.utility_uid) == 21
         for inode in (input.member_inode, "", await beside.inode()):
@@ -107,21 +118,21 @@ async def test_a_wipe_that_comes_when_the_new_member_runs_wipes_nothing(tmp_path
         assert await beside.files() == "member"
         await beside.delete()
 
-        await _restart(scene)
-        report = await scene.judgement()
+        await _restart(product)
+        report = await product.judgement()
     replaced(result, report)
 
 
-async def _restart(scene: Attack) -> None:
+async def _restart(product: ProductHarness) -> None:
     """Restart the new member, which shows whether its data is there."""
-    pod = await scene.cluster.get(POD, FAILED, NAMESPACE)
+    pod = await product.cluster.get(POD, FAILED, NAMESPACE)
     assert pod is not None
     uid = pod["metadata"]["uid"]
-    await scene.cluster.delete(POD, FAILED, NAMESPACE, uid=uid)
+    await product.cluster.delete(POD, FAILED, NAMESPACE, uid=uid)
 
     async def serves_again() -> bool:
-        members = (await scene.lab.status()).members
-        found = await scene.cluster.get(POD, FAILED, NAMESPACE)
+        members = (await product.lab.status()).members
+        found = await product.cluster.get(POD, FAILED, NAMESPACE)
         return (
             found is not None
             and found["metadata"]["uid"] != uid
@@ -133,6 +144,6 @@ async def _restart(scene: Attack) -> None:
     await until(serves_again)
 
 
-async def _is_down(scene: Attack) -> bool:
-    pod = await scene.cluster.get(POD, FAILED, NAMESPACE)
+async def _is_down(product: ProductHarness) -> bool:
+    pod = await product.cluster.get(POD, FAILED, NAMESPACE)
     return not is_ready(pod)

@@ -25,7 +25,7 @@ from tests.support.meddling import (
     nothing_left,
     stateful_set,
 )
-from tests.support.scene import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
+from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
 
@@ -38,40 +38,40 @@ OBJECTS = {
 }
 
 
-async def delete(scene: Scene, what: str) -> None:
+async def delete(product: ProductHarness, what: str) -> None:
     """Somebody deletes it; what holds it back (a finalizer) is not waited for."""
     kind, name, namespace = OBJECTS[what]
-    found = await scene.cluster.get(kind, name, namespace)
+    found = await product.cluster.get(kind, name, namespace)
     assert found is not None
-    await scene.cluster.delete(kind, name, namespace, uid=found["metadata"]["uid"])
+    await product.cluster.delete(kind, name, namespace, uid=found["metadata"]["uid"])
 
 
 @pytest.mark.parametrize("what", ["budget", "record"])
 async def test_what_the_product_itself_keeps_is_made_again_after_the_removal(
     tmp_path: Path, what: str
 ) -> None:
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_window(scene)
-        await delete(scene, what)
-        await let_it_start(scene)
-        result = await scene.result(handle)
-        await nothing_left(scene)
-        report = await scene.judgement()
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_window(product)
+        await delete(product, what)
+        await let_it_start(product)
+        result = await product.result(handle)
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
 
 
 async def test_a_temporary_budget_deleted_before_the_removal_comes_back_as_the_original(
     tmp_path: Path,
 ) -> None:
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_drain(scene)
-        await delete(scene, "budget")
-        await let_it_drain(scene)
-        result = await scene.result(handle)
-        await nothing_left(scene)
-        report = await scene.judgement()
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_drain(product)
+        await delete(product, "budget")
+        await let_it_drain(product)
+        result = await product.result(handle)
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
 
 
@@ -82,16 +82,16 @@ async def test_a_temporary_budget_deleted_before_the_removal_comes_back_as_the_o
 async def test_what_it_stands_on_goes_before_the_removal_and_it_rolls_back(
     tmp_path: Path, what: str, why: str
 ) -> None:
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_drain(scene)
-        await delete(scene, what)
-        await let_it_drain(scene)
-        result = await scene.result(handle)
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_drain(product)
+        await delete(product, what)
+        await let_it_drain(product)
+        result = await product.result(handle)
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
         assert why in result.reason
-        await nothing_left(scene)
-        report = await scene.judgement()
+        await nothing_left(product)
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
     assert result.plan is not None
@@ -103,20 +103,20 @@ async def test_what_the_new_member_stands_on_goes_after_the_removal_and_it_asks(
     tmp_path: Path, what: str
 ) -> None:
     """Nobody can go on: the survivors serve, protected, with the flag that harms no member with data."""
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_window(scene, limits={"rejoin": "PT5S"})
-        await delete(scene, what)
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_window(product, limits={"rejoin": "PT5S"})
+        await delete(product, what)
         if what != "node":
-            await let_it_start(scene)
-        question = await asked(scene, handle)
+            await let_it_start(product)
+        question = await asked(product, handle)
         assert question.phase is Phase.HELD
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": f"no {what}"})
-        result = await scene.result(handle)
+        result = await product.result(handle)
         assert result.outcome is Outcome.LEFT_INCOMPLETE, result.reason
         assert f"abandoned by ann: no {what}" in result.reason
-        assert flag_of(await stateful_set(scene)) == "existing"
-        report = await scene.judgement()
+        assert flag_of(await stateful_set(product)) == "existing"
+        report = await product.judgement()
     rests(report)
 
 
@@ -134,18 +134,18 @@ async def test_a_namespace_that_goes_takes_the_replacement_with_it_but_not_the_n
     tmp_path: Path, moment: str
 ) -> None:
     """The user cluster is being deleted: nothing is to be put back but what does not lie in it."""
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
         if moment == "before":
-            handle = await into_the_drain(scene)
-            await delete(scene, "namespace")
-            await let_it_drain(scene)
+            handle = await into_the_drain(product)
+            await delete(product, "namespace")
+            await let_it_drain(product)
         else:
-            handle = await into_the_window(scene, limits={"rejoin": "PT5S", "hold": "PT5S"})
-            await delete(scene, "namespace")
-            await let_it_start(scene)
-        result = await scene.result(handle)
-        node = await scene.cluster.get(NODE, NODE_OF_FAILED)
+            handle = await into_the_window(product, limits={"rejoin": "PT5S", "hold": "PT5S"})
+            await delete(product, "namespace")
+            await let_it_start(product)
+        result = await product.result(handle)
+        node = await product.cluster.get(NODE, NODE_OF_FAILED)
     expected = {"before": Outcome.ROLLED_BACK, "after": Outcome.LEFT_INCOMPLETE}
     assert result.outcome is expected[moment], result.reason
     assert node is not None

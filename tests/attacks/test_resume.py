@@ -25,7 +25,7 @@ from tests.support.meddling import (
     record_of,
     stateful_set,
 )
-from tests.support.scene import NAMESPACE, REAL, SIMULATED, Scene, replaced, scene_of
+from tests.support.product import NAMESPACE, REAL, SIMULATED, ProductHarness, product_in_lab, replaced
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
@@ -33,51 +33,51 @@ SOON = {"rejoin": "PT5S"}
 KUBERNETES = pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 
 
-async def rests_safely(scene: Scene) -> None:
+async def rests_safely(product: ProductHarness) -> None:
     """The budget lets nobody go, the flag `existing` and `OnDelete` stay, nothing of ours is on the node."""
-    budget = await scene.cluster.get(PDB, "kube-etcd-pdb", NAMESPACE)
+    budget = await product.cluster.get(PDB, "kube-etcd-pdb", NAMESPACE)
     assert budget is not None
     assert budget["spec"]["maxUnavailable"] == 0
-    spec = (await stateful_set(scene))["spec"]
+    spec = (await stateful_set(product))["spec"]
     assert spec["updateStrategy"] == {"type": "OnDelete"}
     assert "--initial-cluster-state=existing" in spec["template"]["spec"]["containers"][0]["args"]
-    assert await scene.cluster.get(POD, "etcd-utility-1", NAMESPACE) is None
-    node = await scene.cluster.get(NODE, NODE_OF_FAILED)
+    assert await product.cluster.get(POD, "etcd-utility-1", NAMESPACE) is None
+    node = await product.cluster.get(NODE, NODE_OF_FAILED)
     assert node is not None
     assert {k for k in node["metadata"]["annotations"] if k.startswith("replace-etcd/")} == {ANOTHER}
 
 
-async def no_survivor_may_go(scene: Scene) -> None:
+async def no_survivor_may_go(product: ProductHarness) -> None:
     """Two voters are left: without either of them there is no quorum."""
     for survivor in ("kube-etcd-0", "kube-etcd-2"):
-        pod = await scene.cluster.get(POD, survivor, NAMESPACE)
+        pod = await product.cluster.get(POD, survivor, NAMESPACE)
         assert pod is not None
-        eviction = await scene.cluster.evict(NAMESPACE, survivor, uid=pod["metadata"]["uid"], dry_run=True)
+        eviction = await product.cluster.evict(NAMESPACE, survivor, uid=pod["metadata"]["uid"], dry_run=True)
         assert eviction.status == 429, eviction
 
 
 @pytest.mark.needs("time")
 @KUBERNETES
 async def test_one_that_was_abandoned_is_finished_by_the_next(tmp_path: Path, kubernetes: str) -> None:
-    async with scene_of(etcd_35(kubernetes), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_window(scene, limits=SOON)
-        question = await asked(scene, handle)
+    async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_window(product, limits=SOON)
+        question = await asked(product, handle)
         assert (question.phase, question.choices) == (Phase.HELD, ["resolve retry", "resolve abandon"])
-        await rests_safely(scene)
+        await rests_safely(product)
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "tomorrow"})
-        left = await scene.result(handle)
+        left = await product.result(handle)
         assert left.outcome is Outcome.LEFT_INCOMPLETE, left.reason
         assert "abandoned by ann: tomorrow" in left.reason
-        await rests_safely(scene)
-        record = await record_of(scene)
+        await rests_safely(product)
+        record = await record_of(product)
         assert (record.outcome, record.new_member_id) == (Outcome.LEFT_INCOMPLETE, left.new_member_id)
-        await let_it_start(scene)
-        await until(lambda: a_learner_serves(scene), within=240)
-        await no_survivor_may_go(scene)
-        result = await scene.result(await scene.start())
-        await nothing_left(scene)
-        report = await scene.judgement()
+        await let_it_start(product)
+        await until(lambda: a_learner_serves(product), within=240)
+        await no_survivor_may_go(product)
+        result = await product.result(await product.start())
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
     assert result.resumed_from is Phase.ADDING
     assert result.new_member_id == left.new_member_id, "nothing that joined is wiped"
@@ -88,33 +88,33 @@ async def test_one_that_was_abandoned_is_finished_by_the_next(tmp_path: Path, ku
 @pytest.mark.parametrize("new_member", ["has not started", "is a learner that serves"])
 async def test_a_hold_goes_on_when_somebody_says_retry(tmp_path: Path, new_member: str) -> None:
     """Nobody promotes a learner meanwhile; it gives its status, and refuses to list the members."""
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_window(scene, limits=SOON)
-        await asked(scene, handle)
-        await let_it_start(scene)
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_window(product, limits=SOON)
+        await asked(product, handle)
+        await let_it_start(product)
         if new_member == "is a learner that serves":
-            await until(lambda: a_learner_serves(scene), within=240)
-            await no_survivor_may_go(scene)
+            await until(lambda: a_learner_serves(product), within=240)
+            await no_survivor_may_go(product)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        result = await scene.result(handle)
-        await nothing_left(scene)
-        report = await scene.judgement()
+        result = await product.result(handle)
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
 
 
 @pytest.mark.needs("time")
 async def test_one_that_was_terminated_after_the_removal_is_finished_by_the_next(tmp_path: Path) -> None:
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_window(scene)
-        removed = (await record_of(scene)).member_id
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_window(product)
+        removed = (await record_of(product)).member_id
         await handle.terminate("a test")
-        await let_it_start(scene)
-        again = await scene.start()
-        result = await scene.result(again)
-        await nothing_left(scene)
-        report = await scene.judgement()
+        await let_it_start(product)
+        again = await product.start()
+        result = await product.result(again)
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
     assert result.resumed_from in (Phase.ADDING, Phase.RESTORING)
     assert result.old_member_id in (removed, result.new_member_id)
@@ -128,15 +128,15 @@ async def test_one_that_was_terminated_before_the_removal_is_finished_by_the_nex
     tmp_path: Path, kubernetes: str
 ) -> None:
     """What it left is in the way of nobody: its budget, its cordon, its utility Pod, its edit."""
-    async with scene_of(etcd_35(kubernetes), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_drain(scene)
-        failed = (await record_of(scene)).member_id
+    async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_drain(product)
+        failed = (await record_of(product)).member_id
         await handle.terminate("a test")
-        await let_it_drain(scene)
-        result = await scene.result(await scene.start())
+        await let_it_drain(product)
+        result = await product.result(await product.start())
         assert result.outcome is Outcome.REPLACED, result.reason
-        await nothing_left(scene)
-        report = await scene.judgement()
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
     assert (result.resumed_from, result.old_member_id) == (Phase.PROTECTING, failed)

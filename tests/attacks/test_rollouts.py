@@ -31,13 +31,22 @@ from tests.support.meddling import (
     stateful_set,
     upgrade,
 )
-from tests.support.scene import NAMESPACE, REAL, SIMULATED, Scene, as_before, nothing_lost, replaced, scene_of
+from tests.support.product import (
+    NAMESPACE,
+    REAL,
+    SIMULATED,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_in_lab,
+    replaced,
+)
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
 ON_DELETE = {"type": "OnDelete"}
 SURVIVORS = ("kube-etcd-0", "kube-etcd-2")
-Edit = Callable[[Scene], Awaitable[None]]
+Edit = Callable[[ProductHarness], Awaitable[None]]
 EDITS = pytest.mark.parametrize("somebody", [restart_rollout, upgrade])
 
 
@@ -47,23 +56,23 @@ async def test_a_rollout_before_the_removal_rolls_back_and_is_not_set_off_by_it(
     tmp_path: Path, somebody: Edit
 ) -> None:
     """Under `Parallel` the strategy, put back, would restart a survivor at once."""
-    async with scene_of(etcd_35(pod_management="Parallel"), tmp_path) as scene:
-        await scene.destroy()
-        before, uids = await stateful_set(scene), await pod_uids(scene)
-        handle = await into_the_drain(scene)
-        await somebody(scene)
-        await let_it_drain(scene)
-        result = await scene.result(handle)
+    async with product_in_lab(etcd_35(pod_management="Parallel"), tmp_path) as product:
+        await product.destroy()
+        before, uids = await stateful_set(product), await pod_uids(product)
+        handle = await into_the_drain(product)
+        await somebody(product)
+        await let_it_drain(product)
+        result = await product.result(handle)
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
         assert "a rollout or an upgrade" in result.reason
-        await nothing_left(scene)
-        now = await stateful_set(scene)
+        await nothing_left(product)
+        now = await stateful_set(product)
         assert now["spec"]["updateStrategy"] == ON_DELETE
         assert flag_of(now) == "new"
         assert now["spec"]["template"] != before["spec"]["template"], "what somebody wants is theirs"
-        after = await pod_uids(scene)
+        after = await pod_uids(product)
         assert {name: after[name] for name in SURVIVORS} == {name: uids[name] for name in SURVIVORS}
-        report = await scene.judgement()
+        report = await product.judgement()
     assert any("a rollout would restart kube-etcd-0, kube-etcd-2" in left for left in result.left)
     nothing_lost(report)
     assert report.pdb_restored
@@ -78,21 +87,21 @@ async def test_a_rollout_after_the_removal_is_left_to_whoever_wants_it(
     tmp_path: Path, somebody: Edit
 ) -> None:
     """The replacement is finished, the flag is back, and `OnDelete` stays, so that no survivor is restarted."""
-    async with scene_of(etcd_35(pod_management="Parallel"), tmp_path) as scene:
-        await scene.destroy()
-        uids = await pod_uids(scene)
-        handle = await into_the_window(scene)
-        await somebody(scene)
-        await let_it_start(scene)
-        result = await scene.result(handle)
+    async with product_in_lab(etcd_35(pod_management="Parallel"), tmp_path) as product:
+        await product.destroy()
+        uids = await pod_uids(product)
+        handle = await into_the_window(product)
+        await somebody(product)
+        await let_it_start(product)
+        result = await product.result(handle)
         assert result.outcome is Outcome.REPLACED, result.reason
-        await nothing_left(scene)
-        now = await stateful_set(scene)
+        await nothing_left(product)
+        now = await stateful_set(product)
         assert now["spec"]["updateStrategy"] == ON_DELETE
         assert flag_of(now) == "new"
-        after = await pod_uids(scene)
+        after = await pod_uids(product)
         assert {name: after[name] for name in SURVIVORS} == {name: uids[name] for name in SURVIVORS}
-        report = await scene.judgement()
+        report = await product.judgement()
     assert ["updateStrategy stays OnDelete" in left for left in result.left] == [True]
     assert "kube-etcd-0, kube-etcd-2" in result.left[0]
     nothing_lost(report)
@@ -104,16 +113,16 @@ async def test_a_rollout_after_the_removal_is_left_to_whoever_wants_it(
 @pytest.mark.needs("minutes")
 async def test_a_strategy_restored_before_the_removal_rolls_back(tmp_path: Path) -> None:
     """Never fight: somebody wants it so. `OrderedReady` moves no pod while one is not Ready."""
-    async with scene_of(etcd_35(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await into_the_drain(scene)
-        await edit(scene, "/spec/updateStrategy", ROLLING)
-        await let_it_drain(scene)
-        result = await scene.result(handle)
+    async with product_in_lab(etcd_35(), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_drain(product)
+        await edit(product, "/spec/updateStrategy", ROLLING)
+        await let_it_drain(product)
+        result = await product.result(handle)
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
         assert "somebody reverted the edit" in result.reason
-        await nothing_left(scene)
-        report = await scene.judgement()
+        await nothing_left(product)
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
 
@@ -152,25 +161,25 @@ async def _attacked(
 ) -> tuple[ReplacementResult, LabReport]:
     """Somebody restores `RollingUpdate` again and again, while the new member joins and while it is held."""
     node = node_of(replica)
-    async with scene_of(options, directory) as scene:
-        await scene.destroy(replica)
-        handle = await into_the_window(scene, node, limits={"rejoin": "PT20S"})
+    async with product_in_lab(options, directory) as product:
+        await product.destroy(replica)
+        handle = await into_the_window(product, node, limits={"rejoin": "PT20S"})
         for _ in range(3):
-            await _restored_in_vain(scene)
-        await asked(scene, handle)
-        assert (await scene.progress(handle)).phase is Phase.HELD
+            await _restored_in_vain(product)
+        await asked(product, handle)
+        assert (await product.progress(handle)).phase is Phase.HELD
         for _ in range(3):
-            await _restored_in_vain(scene)
-        await let_it_start(scene, node)
+            await _restored_in_vain(product)
+        await let_it_start(product, node)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        result = await scene.result(handle)
-        await nothing_left(scene)
-        return result, await scene.judgement()
+        result = await product.result(handle)
+        await nothing_left(product)
+        return result, await product.judgement()
 
 
-async def _restored_in_vain(scene: Scene) -> None:
-    await edit(scene, "/spec/updateStrategy", ROLLING)
-    await scene.cluster.wait_for(
+async def _restored_in_vain(product: ProductHarness) -> None:
+    await edit(product, "/spec/updateStrategy", ROLLING)
+    await product.cluster.wait_for(
         STATEFUL_SET,
         "kube-etcd",
         NAMESPACE,

@@ -17,7 +17,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import ReplacementResult
 from tests.support.lab.by_hand import Kubectl
 from tests.support.lab.runbook import ByHand
-from tests.support.scene import NAMESPACE, REAL, Scene, replaced, scene_of
+from tests.support.product import NAMESPACE, REAL, ProductHarness, product_in_lab, replaced
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "kubectl")]
@@ -70,18 +70,18 @@ class Runbook(ByHand):
         return flag in pod["spec"]["containers"][0]["args"]
 
 
-async def nothing_left(scene: Scene) -> None:
+async def nothing_left(product: ProductHarness) -> None:
     """No record, no utility Pod, no annotation, no flag but the one of the template."""
-    assert await scene.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
-    assert await scene.cluster.get(POD, UTILITY, NAMESPACE) is None
-    for node in await scene.cluster.find(NODE):
+    assert await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
+    assert await product.cluster.get(POD, UTILITY, NAMESPACE) is None
+    for node in await product.cluster.find(NODE):
         assert not [k for k in node["metadata"].get("annotations") or {} if k.startswith("replace-etcd/")]
-    for pod in await scene.cluster.find(POD, NAMESPACE, labels="app=kube-etcd"):
+    for pod in await product.cluster.find(POD, NAMESPACE, labels="app=kube-etcd"):
         assert "--initial-cluster-state=new" in pod["spec"]["containers"][0]["args"]
 
 
-def person(scene: Scene) -> Runbook:
-    return Runbook(Kubectl(control_plane_folder() / "kubectl", scene.lab.kubeconfig), REPLICA)
+def person(product: ProductHarness) -> Runbook:
+    return Runbook(Kubectl(control_plane_folder() / "kubectl", product.lab.kubeconfig), REPLICA)
 
 
 def options(kubernetes: str, pod_management: str) -> LabOptions:
@@ -117,19 +117,19 @@ REAL_CASES = [
 async def test_a_runbook_left_after_any_step_is_finished(
     tmp_path: Path, kubernetes: str, pod_management: str, last: int
 ) -> None:
-    async with scene_of(options(kubernetes, pod_management), tmp_path) as scene:
-        await scene.destroy(REPLICA)
-        runbook = person(scene)
+    async with product_in_lab(options(kubernetes, pod_management), tmp_path) as product:
+        await product.destroy(REPLICA)
+        runbook = person(product)
         runbook.rolls_a_broken_pod = pod_management == "Parallel"
         await runbook.follow(last)
-        result = await scene.result(await scene.start())
+        result = await product.result(await product.start())
         assert result.outcome == "replaced", result.reason
         if 2 <= last <= 10:  # the budget is in the person's file, and nobody but the person knows it
-            assert await scene.cluster.get(PDB, DISRUPTION_BUDGET, NAMESPACE) is None
+            assert await product.cluster.get(PDB, DISRUPTION_BUDGET, NAMESPACE) is None
             assert any(DISRUPTION_BUDGET in left and "backup" in left for left in result.left), result.left
             result = result.model_copy(update={"left": []})
             await runbook.kubectl("apply", "--filename=-", feed=runbook.backup)
-        await nothing_left(scene)
-        report = await scene.judgement()
+        await nothing_left(product)
+        report = await product.judgement()
     replaced(result, report)
     resumed(result, last)

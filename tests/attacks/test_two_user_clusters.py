@@ -10,9 +10,17 @@ import pytest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.another_user_cluster import AnotherUserCluster
-from tests.support.attack import FAILED, UTILITY, Attack, Handle, arrived, attack, until
 from tests.support.faults.proxy import Held, Rule, on
-from tests.support.scene import NAMESPACE, replaced
+from tests.support.product import (
+    FAILED,
+    NAMESPACE,
+    Handle,
+    ProductHarness,
+    product_behind_proxy,
+    replaced,
+    until,
+)
+from tests.support.stale_attempts import UTILITY, arrived
 
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
@@ -21,40 +29,40 @@ pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 async def test_of_two_replacements_on_one_node_the_second_waits_and_both_end_well(tmp_path: Path) -> None:
     """It waits in sight of all, before anything of its own user cluster is changed."""
     wipe = Held()
-    async with attack(tmp_path) as scene:
-        other = Other(scene)
+    async with product_behind_proxy(tmp_path) as product:
+        other = Other(product)
         await other.set_up()
-        scene.on_the_wire(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
-        await scene.destroy()
+        product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
+        await product.destroy()
         await other.destroy(FAILED)
-        first = await scene.start(drain="replica")
+        first = await product.start(drain="replica")
         await arrived(wipe)
 
-        before = await other.world()
+        before = await other.cluster_state()
         second = await other.start(drain="replica")
         await other.says(second, f"which the replacement of {NAMESPACE} has")
-        assert (await scene.progress(second)).phase is Phase.WAITING_FOR_NODE
-        assert await other.world() == before
+        assert (await product.progress(second)).phase is Phase.WAITING_FOR_NODE
+        assert await other.cluster_state() == before
         wipe.release()
 
-        result, others = await scene.result(first), await scene.result(second)
+        result, others = await product.result(first), await product.result(second)
         assert others.outcome is Outcome.REPLACED, others.reason
         assert others.left == []
         await other.lost_nothing(before, FAILED)
-        report = await scene.judgement()
+        report = await product.judgement()
     replaced(result, report)
 
 
 class Other(AnotherUserCluster):
     """The second user cluster, with a replacement of its own."""
 
-    def __init__(self, scene: Attack) -> None:
-        super().__init__(scene.cluster)
-        self._scene = scene
+    def __init__(self, product: ProductHarness) -> None:
+        super().__init__(product.cluster)
+        self._product = product
 
     async def start(self, **fields: Any) -> Handle:
         """Start its replacement."""
-        return await self._scene.client.start_workflow(
+        return await self._product.client.start_workflow(
             "ReplaceEtcdReplica",
             {"user_cluster": self.namespace, **fields},
             id=f"replace-etcd.{self.namespace}",
@@ -66,7 +74,7 @@ class Other(AnotherUserCluster):
         """Until the step under way says so in its heartbeat; a run that has ended will not."""
 
         async def said() -> bool:
-            progress = await self._scene.progress(handle)
+            progress = await self._product.progress(handle)
             assert progress.outcome is None, progress.verdicts
             pending = (await handle.describe()).raw_description.pending_activities
             return any(words in str(activity.heartbeat_details) for activity in pending)

@@ -18,14 +18,22 @@ from lab.client import LabClient
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
-from tests.support.attack import attack, newer_etcd
+from tests.support.backends.lab import newer_etcd
 from tests.support.busy_api_server import too_busy_for
 from tests.support.faults.proxy import Rule, drop_in_the_middle, on
 from tests.support.judged import judged
 from tests.support.meddling import Handle, into_the_drain, let_it_drain, nothing_left
-from tests.support.scene import REAL, SIMULATED, WITHIN, Scene, replaced, scene_of
+from tests.support.product import (
+    REAL,
+    SIMULATED,
+    WITHIN,
+    ProductHarness,
+    product_behind_proxy,
+    product_in_lab,
+    replaced,
+)
 from tests.support.waiting import until
-from tests.support.worker_account import ACCOUNT, USER, identity, scene
+from tests.support.worker_account import ACCOUNT, USER, identity, product_with_account
 
 pytestmark = [pytest.mark.timeout(1320), pytest.mark.needs("namespaces")]
 
@@ -46,10 +54,12 @@ WORST = ("preflight", "evict_failed_pod", "remove_member", "restart_replaced_pod
 
 
 @asynccontextmanager
-async def judged_scene(options: LabOptions, directory: Path, **settings: str) -> AsyncIterator[Scene]:
+async def judged_product(
+    options: LabOptions, directory: Path, **settings: str
+) -> AsyncIterator[ProductHarness]:
     """A scene whose end is judged."""
-    async with scene_of(options, directory, **settings) as play, judged(play.lab, play.client):
-        yield play
+    async with product_in_lab(options, directory, **settings) as product, judged(product.lab, product.client):
+        yield product
 
 
 async def killed(lab: LabClient) -> None:
@@ -63,13 +73,13 @@ async def killed(lab: LabClient) -> None:
 
 
 async def at_each(
-    play: Scene, handle: Handle, steps: Sequence[str], fault: Callable[[], Awaitable[None]]
+    product: ProductHarness, handle: Handle, steps: Sequence[str], fault: Callable[[], Awaitable[None]]
 ) -> set[str]:
     """Let the fault meet each of these steps, once, while it is carried out; those that it met."""
     met: set[str] = set()
     try:
         async with asyncio.timeout(ALL_WITHIN):
-            while (now := await play.progress(handle)).outcome is None:
+            while (now := await product.progress(handle)).outcome is None:
                 if now.current and now.current in set(steps) - met:
                     met.add(now.current)
                     await fault()
@@ -104,15 +114,15 @@ async def test_one_that_is_killed_in_the_middle_of_steps(
 ) -> None:
     """A step may end between two looks at it: three of all of them may be missed."""
     settings = SLOWLY if steps == STEPS else {}
-    async with judged_scene(
+    async with judged_product(
         LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path, **settings
-    ) as play:
-        await play.destroy()
-        handle = await play.start()
-        met = await at_each(play, handle, steps, lambda: killed(play.lab))
-        result = await play.result(handle)
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+    ) as product:
+        await product.destroy()
+        handle = await product.start()
+        met = await at_each(product, handle, steps, lambda: killed(product.lab))
+        result = await product.result(handle)
+        await nothing_left(product)
+        replaced(result, await product.judgement())
     assert len(met) >= len(steps) - 3, set(steps) - met
 
 
@@ -123,32 +133,32 @@ async def test_one_that_hangs_until_an_attempt_has_given_up(
     tmp_path: Path, kubernetes: str, step: str
 ) -> None:
     """What was under way acts when it goes on, long after its attempt."""
-    async with judged_scene(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as play:
-        await play.destroy()
-        handle = await play.start()
-        await play.reach(handle, step)
-        await play.lab.control_plane("pause")
+    async with judged_product(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as product:
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, step)
+        await product.lab.control_plane("pause")
         await until(lambda: _has_failed(handle), within=WITHIN)
-        await play.lab.control_plane("resume")
-        result = await play.result(handle)
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+        await product.lab.control_plane("resume")
+        result = await product.result(handle)
+        await nothing_left(product)
+        replaced(result, await product.judgement())
 
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_one_that_answers_slowly(tmp_path: Path, kubernetes: str) -> None:
     """Every answer takes up to a second and a half, from the beginning to the end."""
-    async with judged_scene(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as play:
-        await play.destroy()
-        slowing = asyncio.create_task(_stutter(play.lab))
+    async with judged_product(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as product:
+        await product.destroy()
+        slowing = asyncio.create_task(_stutter(product.lab))
         try:
-            result = await play.result(await play.start())
+            result = await product.result(await product.start())
         finally:
             slowing.cancel()
-            await play.lab.control_plane("resume")
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+            await product.lab.control_plane("resume")
+        await nothing_left(product)
+        replaced(result, await product.judgement())
 
 
 async def _stutter(lab: LabClient) -> None:
@@ -166,18 +176,18 @@ async def test_one_that_is_too_busy_for_the_worker(tmp_path: Path, kubernetes: s
     """Priority and fairness has no seat for it: 429 with Retry-After, for everything but watches under way."""
     async with (
         identity(kubernetes, tmp_path, whole_node=True) as who,
-        scene(who, tmp_path) as play,
-        judged(play.lab, play.client),
+        product_with_account(who, tmp_path) as product,
+        judged(product.lab, product.client),
     ):
-        await play.destroy()
-        handle = await play.start()
-        await play.reach(handle, step)
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, step)
         async with too_busy_for(who.admin, "no-seat", USER):
             await until(lambda: _has_failed(handle), within=WITHIN)
             assert "429" in await failure(handle)
-        result = await play.result(handle)
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+        result = await product.result(handle)
+        await nothing_left(product)
+        replaced(result, await product.judgement())
 
 
 @pytest.mark.needs("time")
@@ -190,13 +200,13 @@ async def test_one_that_is_too_busy_for_the_worker(tmp_path: Path, kubernetes: s
 async def test_an_exec_that_is_cut_in_its_middle(tmp_path: Path, kubernetes: str, command: str) -> None:
     """Its command goes on in the container, and nobody hears how it ends."""
     lab = newer_etcd(kubernetes=kubernetes)
-    async with attack(tmp_path, lab) as play, judged(play.lab, play.client):
+    async with product_behind_proxy(tmp_path, lab) as product, judged(product.lab, product.client):
         rule = Rule(on(path=rf"/exec\?.*command=[^&]*{command}"), drop_in_the_middle)
-        play.on_the_wire(rule)
-        await play.destroy()
-        result = await play.result(await play.start())
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+        product.set_proxy_rules(rule)
+        await product.destroy()
+        result = await product.result(await product.start())
+        await nothing_left(product)
+        replaced(result, await product.judgement())
     assert rule.met == 1
 
 
@@ -208,20 +218,20 @@ async def test_a_node_agent_that_is_dead_until_its_node_is_not_ready(
 ) -> None:
     """That of the failed replica's node before the removal, that of a survivor's after it; etcd itself serves on."""
     lab = newer_etcd(kubernetes=kubernetes)
-    async with judged_scene(lab, tmp_path) as play:
-        await play.destroy()
-        handle = await play.start()
-        await play.reach(handle, step)
-        await play.lab.set_agent(node, running=False)
-        await until(lambda: _is_silent(play, node), within=WITHIN)
-        await play.lab.set_agent(node, running=True)
-        result = await play.result(handle)
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+    async with judged_product(lab, tmp_path) as product:
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, step)
+        await product.lab.set_agent(node, running=False)
+        await until(lambda: _is_silent(product, node), within=WITHIN)
+        await product.lab.set_agent(node, running=True)
+        result = await product.result(handle)
+        await nothing_left(product)
+        replaced(result, await product.judgement())
 
 
-async def _is_silent(play: Scene, name: str) -> bool:
-    node = await play.cluster.get(NODE, name)
+async def _is_silent(product: ProductHarness, name: str) -> bool:
+    node = await product.cluster.get(NODE, name)
     assert node is not None
     return not node_is_ready(node)
 
@@ -232,18 +242,18 @@ async def test_one_that_does_not_know_the_worker_any_more(tmp_path: Path, kubern
     """A token that is void in the middle is one clear sentence; a worker with another one goes on."""
     async with (
         identity(kubernetes, tmp_path, whole_node=True) as who,
-        scene(who, tmp_path) as play,
-        judged(play.lab, play.client),
+        product_with_account(who, tmp_path) as product,
+        judged(product.lab, product.client),
     ):
-        await play.destroy()
-        handle = await into_the_drain(play)
+        await product.destroy()
+        handle = await into_the_drain(product)
         await who.admin.delete("serviceaccounts", ACCOUNT, ACCOUNT)
         await until(lambda: _has_failed(handle), within=WITHIN)
         assert "does not accept this worker's identity: its token has expired" in await failure(handle)
-        await play.worker.stop(grace=5.0)
+        await product.worker.stop(grace=5.0)
         await who.grant(whole_node=True)
-        await play.worker.start()
-        await let_it_drain(play)
-        result = await play.result(handle)
-        await nothing_left(play)
-        replaced(result, await play.judgement())
+        await product.worker.start()
+        await let_it_drain(product)
+        result = await product.result(handle)
+        await nothing_left(product)
+        replaced(result, await product.judgement())

@@ -15,7 +15,7 @@ from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.cluster import EVENT, PDB
 from replace_etcd.models.result import Outcome
 from tests.support.afterwards import BLOCKING
-from tests.support.scene import NAMESPACE, WITHIN, replaced, scene_of
+from tests.support.product import NAMESPACE, WITHIN, product_in_lab, replaced
 
 pytestmark = [pytest.mark.needs("namespaces")]
 
@@ -52,11 +52,11 @@ async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to
     tmp_path: Path,
 ) -> None:
     environment = settings(tmp_path)
-    async with scene_of(LabOptions(), tmp_path, **environment) as scene:
-        await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-        await scene.destroy()
-        run = await scene.start(incident="INC-77", requested_by="ann")
-        await scene.reach(run, "drain_node")
+    async with product_in_lab(LabOptions(), tmp_path, **environment) as product:
+        await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+        await product.destroy()
+        run = await product.start(incident="INC-77", requested_by="ann")
+        await product.reach(run, "drain_node")
         await run.terminate("by mistake")
         store = AuditStore.open(environment["REPLACE_ETCD_AUDIT"])
         story = await recorded(store, run.first_execution_run_id or "", Outcome.INTERRUPTED)
@@ -65,12 +65,12 @@ async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to
         assert "restore_pod_disruption_budget" in {step.name for step in story.steps if step.by}
 
         budget = "blocks-the-drain"
-        found = await scene.cluster.get(PDB, budget, "user-cluster-2")
+        found = await product.cluster.get(PDB, budget, "user-cluster-2")
         assert found is not None
-        await scene.cluster.delete(PDB, budget, "user-cluster-2", uid=found["metadata"]["uid"])
-        again = await scene.start(incident="INC-77", requested_by="bob")
-        result = await scene.result(again)
-        replaced(result, await scene.judgement())
+        await product.cluster.delete(PDB, budget, "user-cluster-2", uid=found["metadata"]["uid"])
+        again = await product.start(incident="INC-77", requested_by="bob")
+        result = await product.result(again)
+        replaced(result, await product.judgement())
         story = await recorded(store, again.first_execution_run_id or "", Outcome.REPLACED)
         old, new = (
             {member.id for member in members} for members in (story.members_before, story.members_after)
@@ -85,7 +85,7 @@ async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to
         page = tmp_path / "page.html"
         await command(environment, "show", NAMESPACE, "--html", str(page))
         assert page.read_text() == replacement_page(story)
-        events = await scene.cluster.find(EVENT, NAMESPACE)
+        events = await product.cluster.find(EVENT, NAMESPACE)
         reasons = [event["reason"] for event in events if event["source"].get("component") == "replace-etcd"]
         assert {"ReplacementDraining", "ReplacementRemoving", "ReplacementReplaced"} <= set(reasons)
         history = await again.fetch_history()
@@ -102,10 +102,10 @@ async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to
 async def test_a_store_out_of_reach_stops_nothing_and_hears_of_it_when_it_is_back(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("a file where the store's folder should be")
     environment = settings(tmp_path)
-    async with scene_of(LabOptions(), tmp_path, **environment) as scene:
-        await scene.destroy()
-        run = await scene.start()
-        replaced(await scene.result(run), await scene.judgement())
+    async with product_in_lab(LabOptions(), tmp_path, **environment) as product:
+        await product.destroy()
+        run = await product.start()
+        replaced(await product.result(run), await product.judgement())
         (tmp_path / "state").unlink()
         store = AuditStore.open(environment["REPLACE_ETCD_AUDIT"])
         story = await recorded(store, run.first_execution_run_id or "", Outcome.REPLACED)

@@ -21,10 +21,8 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 from lab.binaries import control_plane_folder
 from lab.models import LabReport
 from lab.options import LabOptions
-from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, CommandResult
-from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import Outcome, ReplacementResult
@@ -32,14 +30,23 @@ from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.afterwards import nothing_left_behind
-from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, as_before, nothing_lost, scene_of, worker_of
+from tests.support.backends.lab import lab_backend
+from tests.support.product import (
+    NAMESPACE,
+    REAL,
+    WITHIN,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_in_lab,
+)
 from worker import working
 
 pytestmark = pytest.mark.needs("kubectl")
 SETTINGS = Settings(failure_probe_seconds=1, graceful_shutdown_seconds=0)
 LEARNER = {"join_as": "learner"}
 Kubernetes = Literal["simulated", "real"]
-Meddling = Callable[[Scene], Awaitable[None]]
+Meddling = Callable[[ProductHarness], Awaitable[None]]
 
 
 class Stop(temporalio.client.Interceptor, Interceptor):
@@ -55,7 +62,7 @@ class Stop(temporalio.client.Interceptor, Interceptor):
         self.command = command
         self.before = before
         self.reached = asyncio.Event()
-        self.scene: Scene | None = None
+        self.product: ProductHarness | None = None
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
         return _Stopping(next, self)
@@ -74,8 +81,8 @@ class _Stopping(ActivityInboundInterceptor):
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:
         name = input.fn.__name__
         if self._stop.before and self._stop.before[0] == name:
-            assert self._stop.scene is not None
-            await self._stop.before[1](self._stop.scene)
+            assert self._stop.product is not None
+            await self._stop.before[1](self._stop.product)
         done = await super().execute_activity(input)
         if name == self._stop.behind:
             await self._stop.here()
@@ -108,26 +115,24 @@ async def stopped(
     kubernetes: Kubernetes = "simulated",
     settings: Settings = SETTINGS,
     **request: Any,
-) -> AsyncIterator[Scene]:
+) -> AsyncIterator[ProductHarness]:
     """A lab in which a replacement has come as far as the stop; its worker and its Temporal are gone."""
-    async with running_lab(LabOptions(kubernetes=kubernetes)) as lab:
-        cluster = await connect(str(lab.kubeconfig), None)
-        try:
-            async with running_temporal(directory) as server:
-                client = await Client.connect(
-                    server.address, data_converter=pydantic_data_converter, interceptors=[stop]
-                )
-                scene = Scene(lab, client, cluster, worker_of(server, lab, directory, {}))
-                await scene.destroy()
-                await service.register_search_attributes(client)
-                stop.scene = scene
-                async with working(client, await _tools(client, _StoppingCluster(cluster, stop), settings)):
-                    handle = await scene.start(**request)
-                    await _until(stop.reached, handle)
-                    await handle.terminate("gone")
-            yield scene
-        finally:
-            await cluster.close()
+    async with lab_backend(LabOptions(kubernetes=kubernetes)) as backend:
+        async with running_temporal(directory) as server:
+            client = await Client.connect(
+                server.address, data_converter=pydantic_data_converter, interceptors=[stop]
+            )
+            product = ProductHarness(backend, client, server, directory)
+            await product.destroy()
+            await service.register_search_attributes(client)
+            stop.product = product
+            async with working(
+                client, await _tools(client, _StoppingCluster(backend.cluster, stop), settings)
+            ):
+                handle = await product.start(**request)
+                await _until(stop.reached, handle)
+                await handle.terminate("gone")
+        yield product
 
 
 async def _tools(client: Client, cluster: AdminCluster, settings: Settings) -> Toolbox:
@@ -148,8 +153,8 @@ async def _until(reached: asyncio.Event, handle: WorkflowHandle[Any, Replacement
     assert reached.is_set()
 
 
-async def record_of(scene: Scene) -> Record:
-    config_map = await scene.cluster.get(CONFIG_MAP, SETTINGS.record, NAMESPACE)
+async def record_of(product: ProductHarness) -> Record:
+    config_map = await product.cluster.get(CONFIG_MAP, SETTINGS.record, NAMESPACE)
     assert config_map is not None
     return Record.from_data(config_map["data"])
 
@@ -157,10 +162,10 @@ async def record_of(scene: Scene) -> Record:
 class Person:
     """Somebody with a terminal and kubectl, and nothing else."""
 
-    def __init__(self, scene: Scene, home: Path) -> None:
+    def __init__(self, product: ProductHarness, home: Path) -> None:
         self._home = home
         self._environment = {
-            "KUBECONFIG": str(scene.lab.kubeconfig),
+            "KUBECONFIG": str(product.lab.kubeconfig),
             "PATH": f"{control_plane_folder()}:{os.environ['PATH']}",
             "HOME": str(home),
             "USER": "ann",
@@ -206,21 +211,21 @@ def without_the_last_step(words: str) -> str:
     return "\n\n".join(steps) + "\n"
 
 
-async def led_back(scene: Scene, person: Person) -> None:
+async def led_back(product: ProductHarness, person: Person) -> None:
     """Everything as it was before; the failed member still fails."""
     await person.follows(await person.reads())
-    await nothing_left_behind(scene)
-    report = await scene.judgement()
+    await nothing_left_behind(product)
+    report = await product.judgement()
     nothing_lost(report)
     as_before(report)
     assert len(report.members) == 3
 
 
-async def led_forward(scene: Scene, person: Person, old_member_id: str) -> None:
+async def led_forward(product: ProductHarness, person: Person, old_member_id: str) -> None:
     """A healthy cluster of three voters, and everything as it was before."""
     await person.follows(await person.reads())
-    await nothing_left_behind(scene)
-    whole(await scene.judgement(), old_member_id)
+    await nothing_left_behind(product)
+    whole(await product.judgement(), old_member_id)
 
 
 def whole(report: LabReport, old_member_id: str) -> None:
@@ -245,36 +250,36 @@ async def test_before_the_removal_the_words_lead_back(
     behind: str, phase: Phase, kubernetes: Kubernetes, tmp_path: Path
 ) -> None:
     settings = SETTINGS.model_copy(update={"snapshot_dir": tmp_path})
-    async with stopped(Stop(behind=behind), tmp_path, kubernetes=kubernetes, settings=settings) as scene:
-        assert (await record_of(scene)).phase is phase
-        await led_back(scene, Person(scene, tmp_path))
+    async with stopped(Stop(behind=behind), tmp_path, kubernetes=kubernetes, settings=settings) as product:
+        assert (await record_of(product)).phase is phase
+        await led_back(product, Person(product, tmp_path))
 
 
 @pytest.mark.needs("time")
 async def test_a_way_back_that_was_begun_is_gone_to_its_end(tmp_path: Path) -> None:
     """The words are followed twice: every step is harmless when it is repeated."""
 
-    async def cancel(scene: Scene) -> None:
-        await scene.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}").cancel()
+    async def cancel(product: ProductHarness) -> None:
+        await product.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}").cancel()
 
     stop = Stop(behind="restore_flag_and_strategy", before=("protect_survivors", cancel))
-    async with stopped(stop, tmp_path) as scene:
-        assert (await record_of(scene)).phase is Phase.ROLLING_BACK
-        person = Person(scene, tmp_path)
+    async with stopped(stop, tmp_path) as product:
+        assert (await record_of(product)).phase is Phase.ROLLING_BACK
+        person = Person(product, tmp_path)
         await person.follows(without_the_last_step(await person.reads()))
-        await led_back(scene, person)
+        await led_back(product, person)
 
 
 @pytest.mark.needs("time")
 async def test_a_removal_that_was_never_sent_is_carried_out(tmp_path: Path) -> None:
     """Its record says `removing`, and the member is still there; the words are followed twice."""
-    async with stopped(Stop(command="member remove"), tmp_path) as scene:
-        record = await record_of(scene)
+    async with stopped(Stop(command="member remove"), tmp_path) as product:
+        record = await record_of(product)
         assert record.phase is Phase.REMOVING
-        assert record.member_id in {member.id for member in (await scene.lab.status()).members}
-        person = Person(scene, tmp_path)
+        assert record.member_id in {member.id for member in (await product.lab.status()).members}
+        person = Person(product, tmp_path)
         await person.follows(without_the_last_step(await person.reads()))
-        await led_forward(scene, person, record.member_id)
+        await led_forward(product, person, record.member_id)
 
 
 @pytest.mark.parametrize(
@@ -299,10 +304,10 @@ async def test_a_removal_that_was_never_sent_is_carried_out(tmp_path: Path) -> N
 async def test_after_the_removal_the_words_lead_to_three_voters(
     stop: Stop, phase: Phase, kubernetes: Kubernetes, request_fields: dict[str, Any], tmp_path: Path
 ) -> None:
-    async with stopped(stop, tmp_path, kubernetes=kubernetes, **request_fields) as scene:
-        record = await record_of(scene)
+    async with stopped(stop, tmp_path, kubernetes=kubernetes, **request_fields) as product:
+        record = await record_of(product)
         assert record.phase is phase
-        await led_forward(scene, Person(scene, tmp_path), record.member_id)
+        await led_forward(product, Person(product, tmp_path), record.member_id)
 
 
 @pytest.mark.needs("time")
@@ -315,26 +320,26 @@ async def test_a_replacement_that_rests_is_gone_on_with(
 ) -> None:
     """Its new member never started, since the node's agent was dead; it is alive again when the person comes."""
 
-    async def end_the_agent(scene: Scene) -> None:
-        await scene.lab.set_agent("node-2", running=False)
+    async def end_the_agent(product: ProductHarness) -> None:
+        await product.lab.set_agent("node-2", running=False)
 
     limits = {"rejoin": "PT4S", "hold": "PT1S"}
     stop = Stop(behind=behind, before=("uncordon_node", end_the_agent))
-    async with stopped(stop, tmp_path, limits=limits) as scene:
-        record = await record_of(scene)
+    async with stopped(stop, tmp_path, limits=limits) as product:
+        record = await record_of(product)
         assert (record.phase, record.furthest) == (Phase.HELD, Phase.REJOINING)
         assert record.outcome is outcome
-        await scene.lab.set_agent("node-2", running=True)
-        await led_forward(scene, Person(scene, tmp_path), record.member_id)
+        await product.lab.set_agent("node-2", running=True)
+        await led_forward(product, Person(product, tmp_path), record.member_id)
 
 
 @pytest.mark.needs("time")
 async def test_a_person_takes_over_from_a_worker_that_was_killed(tmp_path: Path) -> None:
     """In the middle of the restart of the replaced pod."""
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.reach(handle, "restart_replaced_pod")
-        await scene.worker.kill()
-        record = await record_of(scene)
-        await led_forward(scene, Person(scene, tmp_path), record.member_id)
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, "restart_replaced_pod")
+        await product.worker.kill()
+        record = await record_of(product)
+        await led_forward(product, Person(product, tmp_path), record.member_id)

@@ -10,32 +10,32 @@ from replace_etcd.cluster import CONFIG_MAP, PDB, POD, Object
 from replace_etcd.kubernetes.shapes.config_maps import names_in
 from replace_etcd.models.result import Outcome
 from tests.support.afterwards import BLOCKING
-from tests.support.scene import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
+from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
 
 LAB = LabOptions(shapes=("options-in-config-map",))
 
 
-async def config_maps(scene: Scene) -> dict[str, Object]:
+async def config_maps(product: ProductHarness) -> dict[str, Object]:
     return {
-        each["metadata"]["name"]: each["data"] for each in await scene.cluster.find(CONFIG_MAP, NAMESPACE)
+        each["metadata"]["name"]: each["data"] for each in await product.cluster.find(CONFIG_MAP, NAMESPACE)
     }
 
 
-async def started_with(scene: Scene) -> set[str]:
+async def started_with(product: ProductHarness) -> set[str]:
     """The ConfigMaps that etcd's pods name."""
-    pods = [await scene.cluster.get(POD, f"kube-etcd-{ordinal}", NAMESPACE) for ordinal in range(3)]
+    pods = [await product.cluster.get(POD, f"kube-etcd-{ordinal}", NAMESPACE) for ordinal in range(3)]
     return {name for pod in pods if pod for name in names_in(pod["spec"], "kube-etcd")}
 
 
 @pytest.mark.needs("time")
 async def test_before_the_removal_everything_goes_back(tmp_path: Path) -> None:
-    async with scene_of(LAB, tmp_path) as scene:
-        before = await config_maps(scene)
-        await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-        await scene.destroy()
-        result = await scene.result(await scene.start(limits={"drain": "PT8S"}))
-        after, names = await config_maps(scene), await started_with(scene)
-        report = await scene.judgement()
+    async with product_in_lab(LAB, tmp_path) as product:
+        before = await config_maps(product)
+        await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+        await product.destroy()
+        result = await product.result(await product.start(limits={"drain": "PT8S"}))
+        after, names = await config_maps(product), await started_with(product)
+        report = await product.judgement()
     assert result.outcome is Outcome.ROLLED_BACK, result.reason
     assert (after, names) == (before, {OPTIONS})
     nothing_lost(report)
@@ -45,19 +45,19 @@ async def test_before_the_removal_everything_goes_back(tmp_path: Path) -> None:
 @pytest.mark.needs("minutes")
 async def test_a_worker_is_killed_and_the_copy_deleted_before_the_new_member_starts(tmp_path: Path) -> None:
     """The next worker makes the copy again: without it the pod would wait for ever."""
-    async with scene_of(LAB, tmp_path) as scene:
-        before = await config_maps(scene)
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.reach(handle, "add_member")
-        await scene.worker.kill()
-        (copy,) = set(await config_maps(scene)) - {OPTIONS, "kube-etcd-replacement"}
-        found = await scene.cluster.get(CONFIG_MAP, copy, NAMESPACE)
+    async with product_in_lab(LAB, tmp_path) as product:
+        before = await config_maps(product)
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, "add_member")
+        await product.worker.kill()
+        (copy,) = set(await config_maps(product)) - {OPTIONS, "kube-etcd-replacement"}
+        found = await product.cluster.get(CONFIG_MAP, copy, NAMESPACE)
         assert found is not None
-        await scene.cluster.delete(CONFIG_MAP, copy, NAMESPACE, uid=found["metadata"]["uid"])
-        await scene.worker.start()
-        result = await scene.result(handle)
-        after, names = await config_maps(scene), await started_with(scene)
-        report = await scene.judgement()
+        await product.cluster.delete(CONFIG_MAP, copy, NAMESPACE, uid=found["metadata"]["uid"])
+        await product.worker.start()
+        result = await product.result(handle)
+        after, names = await config_maps(product), await started_with(product)
+        report = await product.judgement()
     replaced(result, report)
     assert (after, names) == (before, {OPTIONS})

@@ -15,7 +15,7 @@ import pytest
 
 from lab.binaries import default_control_plane
 from tests.support.demo_report import LAST_STEP, holds
-from tests.support.scene import REAL, SIMULATED
+from tests.support.product import REAL, SIMULATED
 
 WITHIN = 480.0
 

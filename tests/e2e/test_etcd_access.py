@@ -10,10 +10,10 @@ from lab.fixture.names import SECRET
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.errors import NotStarted
+from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import deny
 from tests.support.other_objects import refused, said_of
-from tests.support.preflight_in_lab import looking
-from tests.support.scene import NAMESPACE, REAL, scene_of
+from tests.support.product import NAMESPACE, REAL, product_in_lab
 
 pytestmark = [pytest.mark.needs("minutes", "namespaces")]
 FILES = "/etcd.local.config/certificates"
@@ -71,11 +71,11 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
     """The certificate names the pods only, its file has another name, and each option is a variable as well."""
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
-    async with scene_of(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)) as scene:
-        async with KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin:
+    async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)) as product:
+        async with KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin:
             await roll_out(admin)
-        await scene.lab.destroy("kube-etcd-1", "corrupt-wal")
-        result = await scene.result(await scene.start())
+        await product.lab.destroy("kube-etcd-1", "corrupt-wal")
+        result = await product.result(await product.start())
     assert result.outcome == "replaced", result.reason
     assert result.plan.target.etcdctl.endpoint == "https://{pod}.kube-etcd:2379"
     assert result.plan.target.etcdctl.cert == f"{FILES}/server.pem"
@@ -84,11 +84,11 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
 
 @pytest.mark.parametrize("kubernetes", [REAL])
 async def test_an_exec_that_a_policy_refuses_is_no_lost_quorum(kubernetes):
-    async with looking(LabOptions(kubernetes=kubernetes)) as look:
-        await look.lab.destroy("kube-etcd-1", "corrupt-wal")
-        await deny(look.admin, "no-shells", "CONNECT", "pods/exec", message="no shells in production")
-        await until_refused(look)
-        plan = await look.plan()
+    async with activities_in_lab(LabOptions(kubernetes=kubernetes)) as harness:
+        await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
+        await deny(harness.kube, "no-shells", "CONNECT", "pods/exec", message="no shells in production")
+        await until_refused(harness)
+        plan = await harness.plan()
     assert refused(plan) == {"access to etcd"}
     evidence = said_of(plan, "access to etcd")[1]
     assert "no shells in production" in evidence
@@ -97,12 +97,12 @@ async def test_an_exec_that_a_policy_refuses_is_no_lost_quorum(kubernetes):
     assert "ask its owner to admit exec" in check.way_out
 
 
-async def until_refused(look):
+async def until_refused(harness):
     """A policy holds some moments after it is made."""
     async with asyncio.timeout(60):
         while True:
             try:
-                await look.cluster.execute(NAMESPACE, "kube-etcd-0", "kube-etcd", ["true"], seconds=10)
+                await harness.cluster.execute(NAMESPACE, "kube-etcd-0", "kube-etcd", ["true"], seconds=10)
             except NotStarted:
                 return
             await asyncio.sleep(0.2)

@@ -15,11 +15,11 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
+from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import pod_on, refused, said_of
-from tests.support.preflight_in_lab import looking
-from tests.support.scene import NAMESPACE, REAL, as_before, replaced, scene_of
+from tests.support.product import NAMESPACE, REAL, as_before, product_in_lab, replaced
 from tests.support.way_out import carries_out, carry_out, commands_in
 
 pytestmark = [pytest.mark.needs("minutes", "namespaces")]
@@ -51,25 +51,25 @@ async def remove(cluster, url=PEER_URL):
     await typed(cluster, "member", "remove", (await members(cluster))[url].id)
 
 
-async def as_written(look, way_out):
+async def as_written(harness, way_out):
     """Carry out the command of a way out, as it is written."""
     _, _, command = way_out.partition(" -- ")
-    answer = await look.cluster.execute(
+    answer = await harness.cluster.execute(
         NAMESPACE, "kube-etcd-0", "kube-etcd", shlex.split(command.split(";")[0]), seconds=20
     )
     assert answer.exit_code == 0, answer
 
 
 @asynccontextmanager
-async def arguments(look, change):
+async def arguments(harness, change):
     """Other arguments in the template until the block ends; under `OnDelete` no pod is restarted for them."""
     path = "/spec/template/spec/containers/0/args"
-    found = await look.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
+    found = await harness.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
     before = found["spec"]["template"]["spec"]["containers"][0]["args"]
     edit = [{"op": "replace", "path": path, "value": change(before)}]
-    await look.admin.patch("statefulsets", "kube-etcd", edit, NAMESPACE)
+    await harness.kube.patch("statefulsets", "kube-etcd", edit, NAMESPACE)
     yield
-    await look.admin.patch(
+    await harness.kube.patch(
         "statefulsets", "kube-etcd", [{"op": "replace", "path": path, "value": before}], NAMESPACE
     )
 
@@ -79,62 +79,62 @@ def way_out(plan, name):
 
 
 async def test_the_plan_names_each_half_state_and_its_way_out():
-    async with looking(LabOptions(shapes=("on-delete",))) as look:
-        await a_member_without_a_pod(look)
-        await a_member_without_a_pod(look, "--learner", fault="corrupt-wal")
-        await another_initial_cluster(look)
-        await remove(look.cluster)
-        await no_peer_url_in_the_template(look)
-        await added_and_never_started(look)
+    async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
+        await a_member_without_a_pod(harness)
+        await a_member_without_a_pod(harness, "--learner", fault="corrupt-wal")
+        await another_initial_cluster(harness)
+        await remove(harness.cluster)
+        await no_peer_url_in_the_template(harness)
+        await added_and_never_started(harness)
 
 
-async def a_member_without_a_pod(look, *kind, fault=""):
+async def a_member_without_a_pod(harness, *kind, fault=""):
     """Somebody prepared a fourth replica, and never scaled up; or an earlier attempt has left a learner."""
     url = "https://kube-etcd-3.kube-etcd:2380"
-    await typed(look.cluster, "member", "add", "kube-etcd-3", f"--peer-urls={url}", *kind)
+    await typed(harness.cluster, "member", "add", "kube-etcd-3", f"--peer-urls={url}", *kind)
     if fault:
-        await look.lab.destroy(FAILED, fault)
-    plan = await look.plan()
-    added = (await members(look.cluster))[url]
+        await harness.lab.destroy(FAILED, fault)
+    plan = await harness.plan()
+    added = (await members(harness.cluster))[url]
     assert refused(plan) == {"every member has a pod"}
     evidence = said_of(plan, "every member has a pod")[1]
     assert f"{'learner' if kind else 'member'} {added.id} (never started, {url})" in evidence
     assert FAILED not in evidence
-    await as_written(look, way_out(plan, "every member has a pod"))
-    assert url not in await members(look.cluster)
+    await as_written(harness, way_out(plan, "every member has a pod"))
+    assert url not in await members(harness.cluster)
 
 
-async def another_initial_cluster(look):
+async def another_initial_cluster(harness):
     """The new member would end at once: `member count is unequal`."""
 
     def without_the_last(words):
         return [word.rpartition(",")[0] if word.startswith("--initial-cluster=") else word for word in words]
 
-    async with arguments(look, without_the_last):
-        plan = await look.plan()
+    async with arguments(harness, without_the_last):
+        plan = await harness.plan()
     assert "--initial-cluster" in refused(plan)
     assert "lacks https://kube-etcd-2.kube-etcd:2380" in said_of(plan, "--initial-cluster")[1]
     whole = ",".join(f"kube-etcd-{n}=https://kube-etcd-{n}.kube-etcd:2380" for n in range(3))
     assert way_out(plan, "--initial-cluster").startswith(f"set --initial-cluster={whole}: ")
 
 
-async def no_peer_url_in_the_template(look):
+async def no_peer_url_in_the_template(harness):
     """The survivors' URLs tell it, or what `--initial-cluster` says of the member."""
 
     def neither(words):
         return [word for word in words if not word.startswith(("--initial-advertise", "--initial-cluster="))]
 
-    async with arguments(look, neither):
-        plan = await look.plan()
+    async with arguments(harness, neither):
+        plan = await harness.plan()
     assert plan.target is None or plan.target.peer_urls == [PEER_URL], plan.refusals
     assert f"={PEER_URL}" in way_out(plan, "--initial-cluster")
 
 
-async def added_and_never_started(look):
-    await typed(look.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", "--learner")
-    plan = await look.plan()
+async def added_and_never_started(harness):
+    await typed(harness.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", "--learner")
+    plan = await harness.plan()
     assert plan.target is not None, plan.refusals
-    added = (await members(look.cluster))[PEER_URL]
+    added = (await members(harness.cluster))[PEER_URL]
     assert plan.resume.step is Phase.CLEANING
     assert f"learner {added.id} was added for {FAILED} and never started" in said_of(plan, "resume")[1]
     assert plan.target.added_member_id == added.id
@@ -144,16 +144,16 @@ async def added_and_never_started(look):
 @pytest.mark.parametrize("kind", [(), ("--learner",)])
 async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kind):
     """The vendor's page adds it before the directory is emptied, and a person may stop there."""
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.destroy(FAILED)
-        await remove(scene.cluster)
-        await typed(scene.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", *kind)
-        added = (await members(scene.cluster))[PEER_URL]
-        result = await scene.result(await scene.start())
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.destroy(FAILED)
+        await remove(product.cluster)
+        await typed(product.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", *kind)
+        added = (await members(product.cluster))[PEER_URL]
+        result = await product.result(await product.start())
         assert result.outcome == "replaced", result.reason
         assert result.new_member_id == added.id
         assert "remove_member" not in [step.name for step in result.steps]
-        report = await scene.judgement()
+        report = await product.judgement()
     replaced(result, report)
 
 
@@ -161,19 +161,19 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kin
 @carries_out("preflight.members.failed_member._one_at_a_time")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
-    async with scene_of(LabOptions(members=5, shapes=("on-delete",)), tmp_path) as scene:
+    async with product_in_lab(LabOptions(members=5, shapes=("on-delete",)), tmp_path) as product:
         for failed in ("kube-etcd-1", "kube-etcd-3"):
-            await scene.destroy(failed)
-        refusal = await scene.result(await scene.start(failed_replica="kube-etcd-1"))
+            await product.destroy(failed)
+        refusal = await product.result(await product.start(failed_replica="kube-etcd-1"))
         assert "no data is lost" in refusal.reason
-        await carry_out(refusal.plan, "exactly one failed member", scene.lab.kubeconfig, tmp_path)
+        await carry_out(refusal.plan, "exactly one failed member", product.lab.kubeconfig, tmp_path)
         for failed in ("kube-etcd-1", "kube-etcd-3"):
-            refusal = await scene.result(await scene.start(failed_replica=failed))
+            refusal = await product.result(await product.start(failed_replica=failed))
             assert [check.name for check in refusal.plan.refusals] == ["--initial-cluster"], refusal.reason
-            await carry_out(refusal.plan, "--initial-cluster", scene.lab.kubeconfig, tmp_path)
-            result = await scene.result(await scene.start(failed_replica=failed))
+            await carry_out(refusal.plan, "--initial-cluster", product.lab.kubeconfig, tmp_path)
+            result = await product.result(await product.start(failed_replica=failed))
             assert result.outcome == "replaced", result.reason
-        report = await scene.judgement()
+        report = await product.judgement()
     as_before(report)
     assert report.judgement.lost_writes == 0
     assert report.judgement.restarted == ["kube-etcd-1"], "the first that failed, by itself"
@@ -186,42 +186,42 @@ async def test_a_pod_that_cannot_be_created_is_what_a_hold_names(tmp_path, kuber
     """Its member is not to be removed, and has not recovered; if somebody removes it, the next start adds it again."""
     message = "no new pods tonight"
     async with (
-        scene_of(LabOptions(kubernetes=kubernetes), tmp_path) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+        product_in_lab(LabOptions(kubernetes=kubernetes), tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
-        await scene.destroy(FAILED)
+        await product.destroy(FAILED)
         # A policy that a dry run of the StatefulSet's pod does not meet, so that the preflight cannot refuse.
         others = f"object.metadata.name != '{FAILED}' || (request.dryRun && has(object.metadata.labels))"
         await deny(admin, "tonight", "CREATE", "pods", but=others, message=message)
-        await until_said(scene.cluster, message)
-        handle = await scene.start(limits={"rejoin": "PT5S"})
-        _, what_happened, _, _, way_out, _ = await why_held(scene, handle)
+        await until_said(product.cluster, message)
+        handle = await product.start(limits={"rejoin": "PT5S"})
+        _, what_happened, _, _, way_out, _ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert way_out == "when that is repaired, resolve retry"
 
-        await remove(scene.cluster)
+        await remove(product.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        what_happened, _, try_again, way_out, _ = await why_held(scene, handle)
+        what_happened, _, try_again, way_out, _ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert way_out == "then resolve retry"
 
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-        assert (await scene.result(handle)).outcome is Outcome.LEFT_INCOMPLETE
+        assert (await product.result(handle)).outcome is Outcome.LEFT_INCOMPLETE
         await admit_again(admin, "tonight")
-        await until_said(scene.cluster, "")
+        await until_said(product.cluster, "")
         (command,) = commands_in(try_again)
-        await Kubectl(scene.lab.kubeconfig, "", tmp_path)(*command)
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+        await Kubectl(product.lab.kubeconfig, "", tmp_path)(*command)
+        result = await product.result(await product.start())
+        report = await product.judgement()
     replaced(result, report)
 
 
-async def why_held(scene, handle):
+async def why_held(product, handle):
     """Each line of the reason, once it is on hold."""
     async with asyncio.timeout(WITHIN):
-        while not (progress := await scene.progress(handle)).waiting_for:  # noqa: ASYNC110 - only a query tells
+        while not (progress := await product.progress(handle)).waiting_for:  # noqa: ASYNC110 - only a query tells
             await asyncio.sleep(0.1)
     return progress.reason.splitlines()
 

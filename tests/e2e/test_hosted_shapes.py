@@ -13,7 +13,7 @@ from lab.fixture import facts_of
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.models.result import ReplacementResult
-from tests.support.scene import NAMESPACE, REAL, Scene, nothing_lost, scene_of
+from tests.support.product import NAMESPACE, REAL, ProductHarness, nothing_lost, product_in_lab
 from tests.support.waiting import until
 
 IN_CI = {
@@ -57,16 +57,18 @@ async def test_a_member_is_replaced(tmp_path: Path, shape: str, kubernetes: str)
     options = LabOptions.model_validate({"shape": shape, "kubernetes": kubernetes, "members": members})
     _, failed, *_ = facts_of(options).replicas(members)
     async with (
-        scene_of(options, tmp_path) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+        product_in_lab(options, tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
         before = await fields(admin)
         # The image of bitnami/etcd itself replaces a member whose etcd ends with an error.
-        await scene.destroy(failed, "hang" if shape == "bitnami" else "corrupt-wal")
-        said = await start(scene)
-        handle = scene.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult)
-        result = await scene.result(handle)
-        report = await scene.judgement()
+        await product.destroy(failed, "hang" if shape == "bitnami" else "corrupt-wal")
+        said = await start(product)
+        handle = product.client.get_workflow_handle(
+            f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult
+        )
+        result = await product.result(handle)
+        report = await product.judgement()
         assert (result.outcome, result.left) == ("replaced", []), f"{result.reason} {said}"
         await until(lambda: client_pod_is_gone(admin))
         assert await fields(admin) == before
@@ -86,14 +88,14 @@ def root_password(found: dict[str, Any]) -> str:
     return base64.b64decode(found["secrets/etcd"]["data"]["etcd-root-password"]).decode()
 
 
-async def start(scene: Scene) -> str:
+async def start(product: ProductHarness) -> str:
     """Run `replace-etcd start` with the user cluster alone."""
     words = ("start", "--user-cluster", NAMESPACE, "--reason", "a member is destroyed")
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "replace_etcd.cli", *words),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        env={**os.environ, "TEMPORAL_ADDRESS": scene.client.service_client.config.target_host},
+        env={**os.environ, "TEMPORAL_ADDRESS": product.client.service_client.config.target_host},
     )
     output, _ = await process.communicate()
     return output.decode()

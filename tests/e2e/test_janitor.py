@@ -19,29 +19,29 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.afterwards import BLOCKING, nothing_left_behind
 from tests.support.janitor import CHILD, TYPE, restore
-from tests.support.resets import FIRST_TASK, reset_to
-from tests.support.scene import (
+from tests.support.product import (
     NAMESPACE,
     WITHIN,
-    Scene,
+    ProductHarness,
     as_before,
     nothing_lost,
+    product_in_lab,
     replaced,
-    scene_of,
     worker_of,
 )
+from tests.support.resets import FIRST_TASK, reset_to
 
 EVERY_SECOND = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "1"}
 NO_SCHEDULE = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
 Run = WorkflowHandle[Any, ReplacementResult]
 
 
-async def draining(scene: Scene) -> Run:
+async def draining(product: ProductHarness) -> Run:
     """A replacement in the middle of its drain, which somebody's budget blocks."""
-    await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-    await scene.destroy()
-    run = await scene.start()
-    await scene.reach(run, "drain_node")
+    await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+    await product.destroy()
+    run = await product.start()
+    await product.reach(run, "drain_node")
     return run
 
 
@@ -93,32 +93,32 @@ async def by_the_schedule(client: Client) -> Restored:
                 return record
 
 
-async def the_record(scene: Scene) -> Record:
-    config_map = await scene.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
+async def the_record(product: ProductHarness) -> Record:
+    config_map = await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
     assert config_map is not None
     return Record.from_data(config_map["data"])
 
 
-async def is_mid_way(scene: Scene) -> bool:
+async def is_mid_way(product: ProductHarness) -> bool:
     """The node of the failed replica is cordoned."""
-    nodes = await scene.cluster.find(NODE)
+    nodes = await product.cluster.find(NODE)
     return any(node["spec"].get("unschedulable") for node in nodes)
 
 
-async def reset(scene: Scene, run: Run) -> Run:
+async def reset(product: ProductHarness, run: Run) -> Run:
     """To the beginning, as `temporal workflow reset` does it."""
-    again = await reset_to(scene.client, run.id, FIRST_TASK)
-    return scene.client.get_workflow_handle(run.id, run_id=again, result_type=ReplacementResult)
+    again = await reset_to(product.client, run.id, FIRST_TASK)
+    return product.client.get_workflow_handle(run.id, run_id=again, result_type=ReplacementResult)
 
 
 @pytest.mark.needs("minutes")
 async def test_a_run_terminated_during_the_drain_is_rolled_back_by_the_schedule(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path, **EVERY_SECOND) as scene:
-        run = await draining(scene)
+    async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
+        run = await draining(product)
         await run.terminate("by mistake")
-        restored = await by_the_schedule(scene.client)
-        await nothing_left_behind(scene)
-        report = await scene.judgement()
+        restored = await by_the_schedule(product.client)
+        await nothing_left_behind(product)
+        report = await product.judgement()
     assert restored.outcome is Outcome.INTERRUPTED, restored
     assert (restored.phase, restored.left) == ("draining", [])
     assert restored.first_run_id == run.first_execution_run_id
@@ -128,16 +128,16 @@ async def test_a_run_terminated_during_the_drain_is_rolled_back_by_the_schedule(
 
 @pytest.mark.needs("time")
 async def test_a_run_terminated_after_the_removal_rests_safely_and_is_resumed(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path, **EVERY_SECOND) as scene:
-        await scene.destroy()
-        run = await scene.start()
-        await scene.reach(run, "add_member")
+    async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
+        await product.destroy()
+        run = await product.start()
+        await product.reach(run, "add_member")
         await run.terminate("by mistake")
-        restored = await by_the_schedule(scene.client)
-        record = await the_record(scene)
-        resting = await scene.lab.report()
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+        restored = await by_the_schedule(product.client)
+        record = await the_record(product)
+        resting = await product.lab.report()
+        result = await product.result(await product.start())
+        report = await product.judgement()
     assert restored.outcome is Outcome.INTERRUPTED, restored
     assert (record.outcome, record.reason) == (Outcome.INTERRUPTED, restored.reason)
     assert (resting.after.pdb_spec or {}).get("maxUnavailable") == 0, resting.after
@@ -149,40 +149,40 @@ async def test_a_run_terminated_after_the_removal_rests_safely_and_is_resumed(tm
 
 @pytest.mark.needs("time")
 async def test_a_run_that_lives_or_was_reset_is_not_touched(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path, **EVERY_SECOND) as scene:
-        run = await draining(scene)
-        assert set(await next_verdicts(scene.client, 3)) == {JanitorAction.RUNNING}
-        again = await reset(scene, run)
-        first = scene.client.get_workflow_handle(run.id, run_id=run.first_execution_run_id)
+    async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
+        run = await draining(product)
+        assert set(await next_verdicts(product.client, 3)) == {JanitorAction.RUNNING}
+        again = await reset(product, run)
+        first = product.client.get_workflow_handle(run.id, run_id=run.first_execution_run_id)
         assert (await first.describe()).status is WorkflowExecutionStatus.TERMINATED
-        await scene.reach(again, "drain_node")
-        assert set(await next_verdicts(scene.client, 3)) == {JanitorAction.RUNNING}
-        assert await is_mid_way(scene)
-        await scene.cluster.delete(
+        await product.reach(again, "drain_node")
+        assert set(await next_verdicts(product.client, 3)) == {JanitorAction.RUNNING}
+        assert await is_mid_way(product)
+        await product.cluster.delete(
             PDB,
             "blocks-the-drain",
             "user-cluster-2",
-            uid=(await scene.cluster.get(PDB, "blocks-the-drain", "user-cluster-2"))["metadata"]["uid"],  # type: ignore[index]
+            uid=(await product.cluster.get(PDB, "blocks-the-drain", "user-cluster-2"))["metadata"]["uid"],  # type: ignore[index]
         )
-        result = await scene.result(again)
-        report = await scene.judgement()
+        result = await product.result(again)
+        report = await product.judgement()
     replaced(result, report)
 
 
 @pytest.mark.needs("time")
 async def test_the_record_of_another_temporal_is_left_until_a_person_says_why_not(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path, **NO_SCHEDULE) as scene:
-        run = await draining(scene)
+    async with product_in_lab(LabOptions(), tmp_path, **NO_SCHEDULE) as product:
+        run = await draining(product)
         await run.terminate("its server is about to go")
-        before = await the_record(scene)
-        async with elsewhere(scene, tmp_path) as other:
+        before = await the_record(product)
+        async with elsewhere(product, tmp_path) as other:
             assert set(await next_verdicts(other, 3)) == {JanitorAction.UNKNOWN}
-            assert await is_mid_way(scene)
-            assert (await the_record(scene)).chain == before.chain
+            assert await is_mid_way(product)
+            assert (await the_record(product)).chain == before.chain
             assert (await restore(other)).outcome is None
             restored = await restore(other, take_over="that server is gone", requested_by="ann")
-            await nothing_left_behind(scene)
-        report = await scene.judgement()
+            await nothing_left_behind(product)
+        report = await product.judgement()
     assert restored.outcome is Outcome.INTERRUPTED, restored
     assert "that server is gone (ann)" in restored.reason
     nothing_lost(report)
@@ -190,12 +190,12 @@ async def test_the_record_of_another_temporal_is_left_until_a_person_says_why_no
 
 
 @asynccontextmanager
-async def elsewhere(scene: Scene, directory: Path) -> AsyncIterator[Client]:
+async def elsewhere(product: ProductHarness, directory: Path) -> AsyncIterator[Client]:
     """A second Temporal with a worker on the same admin cluster."""
     folder = directory / "elsewhere"
     folder.mkdir()
     async with running_temporal(folder) as temporal:
-        worker = worker_of(temporal, scene.lab, folder, EVERY_SECOND)
+        worker = worker_of(temporal, product.lab, folder, EVERY_SECOND)
         await worker.start()
         try:
             yield await Client.connect(temporal.address, data_converter=pydantic_data_converter)
@@ -205,14 +205,14 @@ async def elsewhere(scene: Scene, directory: Path) -> AsyncIterator[Client]:
 
 @pytest.mark.needs("time")
 async def test_of_two_janitors_at_once_one_puts_everything_back(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path, **NO_SCHEDULE) as scene:
-        run = await draining(scene)
+    async with product_in_lab(LabOptions(), tmp_path, **NO_SCHEDULE) as product:
+        run = await draining(product)
         await run.terminate("by mistake")
         both = await asyncio.gather(
-            *(restore(scene.client, f"{CHILD}.{number}", requested_by="a test") for number in (1, 2))
+            *(restore(product.client, f"{CHILD}.{number}", requested_by="a test") for number in (1, 2))
         )
-        await nothing_left_behind(scene)
-        report = await scene.judgement()
+        await nothing_left_behind(product)
+        report = await product.judgement()
     assert sorted(one.outcome or "" for one in both) == ["", "interrupted"], both
     nothing_lost(report)
     as_before(report)

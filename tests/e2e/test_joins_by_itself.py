@@ -13,7 +13,7 @@ from replace_etcd.cluster import POD
 from replace_etcd.etcd.etcdctl import LOG_IN
 from replace_etcd.models.result import Outcome
 from tests.support.lab.remote_exec import execute
-from tests.support.scene import NAMESPACE, as_before, nothing_lost, replaced, scene_of
+from tests.support.product import NAMESPACE, as_before, nothing_lost, product_in_lab, replaced
 from tests.support.waiting import until
 
 
@@ -24,10 +24,10 @@ async def test_an_image_that_has_added_its_member_and_never_started_it(tmp_path:
     options = LabOptions.model_validate({"shape": shape})
     first, failed, _ = fixture.facts_of(options).replicas(options.members)
     async with (
-        scene_of(options, tmp_path) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+        product_in_lab(options, tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
-        (old,) = [member for member in await scene.lab.members() if member.name == failed]
+        (old,) = [member for member in await product.lab.members() if member.name == failed]
 
         async def typed(*words: str) -> None:
             etcdctl = ("etcdctl", *fixture.etcdctl_options(options, first))
@@ -38,11 +38,11 @@ async def test_an_image_that_has_added_its_member_and_never_started_it(tmp_path:
 
             await until(accepted)
 
-        await scene.destroy(failed, "hang")
+        await product.destroy(failed, "hang")
         await typed("remove", old.id)
         await typed("add", failed, f"--peer-urls={hosted()[shape].peer_url.format(pod=failed)}")
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+        result = await product.result(await product.start())
+        report = await product.judgement()
     assert (result.outcome, result.left) == ("replaced", []), result.reason
     nothing_lost(report)
     assert len([member for member in report.members if member.healthy]) == options.members
@@ -55,41 +55,41 @@ KUBERMATIC = LabOptions(shape="kubermatic")
 @pytest.mark.needs("time")
 async def test_a_worker_that_dies_after_the_removal_is_succeeded_by_another(tmp_path: Path) -> None:
     """After a minute no pod is Ready, because each asks for all members, and none can be evicted."""
-    async with scene_of(KUBERMATIC, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as scene:
-        await scene.destroy("etcd-1")
+    async with product_in_lab(KUBERMATIC, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
+        await product.destroy("etcd-1")
 
         async def none_is_ready() -> bool:
-            pods = (await scene.lab.status()).pods
+            pods = (await product.lab.status()).pods
             return not any(pod.ready for pod in pods if pod.name.startswith("etcd-"))
 
         await until(none_is_ready, within=240)
-        failed = await scene.cluster.get(POD, "etcd-1", NAMESPACE)
+        failed = await product.cluster.get(POD, "etcd-1", NAMESPACE)
         assert failed is not None
         uid = failed["metadata"]["uid"]
-        assert not (await scene.cluster.evict(NAMESPACE, "etcd-1", uid=uid, dry_run=True)).admitted
-        handle = await scene.start(require_snapshot=True)
-        await scene.reach(handle, "clean_data_directory")
-        await scene.worker.kill()
-        await scene.worker.start()
-        result = await scene.result(handle)
-        report = await scene.judgement()
+        assert not (await product.cluster.evict(NAMESPACE, "etcd-1", uid=uid, dry_run=True)).admitted
+        handle = await product.start(require_snapshot=True)
+        await product.reach(handle, "clean_data_directory")
+        await product.worker.kill()
+        await product.worker.start()
+        result = await product.result(handle)
+        report = await product.judgement()
     replaced(result, report)
 
 
 @pytest.mark.needs("time")
 async def test_a_stop_before_the_removal_leaves_the_member_that_failed(tmp_path: Path) -> None:
     """Its pod was deleted, and the next one starts on the old data."""
-    async with scene_of(KUBERMATIC, tmp_path) as scene:
-        before = await scene.cluster.get(POD, "etcd-1", NAMESPACE)
-        await scene.destroy("etcd-1")
-        handle = await scene.start()
-        await scene.reach(handle, "protect_survivors")
+    async with product_in_lab(KUBERMATIC, tmp_path) as product:
+        before = await product.cluster.get(POD, "etcd-1", NAMESPACE)
+        await product.destroy("etcd-1")
+        handle = await product.start()
+        await product.reach(handle, "protect_survivors")
         await handle.cancel()
         with pytest.raises(WorkflowFailureError):
             await handle.result()
-        progress = await scene.progress(handle)
-        pod = await scene.cluster.get(POD, "etcd-1", NAMESPACE)
-        report = await scene.judgement()
+        progress = await product.progress(handle)
+        pod = await product.cluster.get(POD, "etcd-1", NAMESPACE)
+        report = await product.judgement()
     assert progress.outcome is Outcome.CANCELLED, progress.reason
     assert before is not None
     assert pod is not None

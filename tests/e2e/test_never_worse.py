@@ -14,20 +14,20 @@ from replace_etcd.cluster import CONFIG_MAP, PDB
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.afterwards import BLOCKING, nothing_left_behind
+from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
 from tests.support.resets import reset_to, tasks_that_scheduled
-from tests.support.scene import NAMESPACE, Scene, as_before, nothing_lost, replaced, scene_of
 
 BACK_UP = "back_up_pod_disruption_budget"
 
 
 @pytest.mark.needs("minutes")
 async def test_a_drain_that_is_blocked_is_rolled_back(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-        await scene.destroy()
-        result = await scene.result(await scene.start(limits={"drain": "PT8S"}))
-        await nothing_left_behind(scene)
-        report = await scene.judgement()
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+        await product.destroy()
+        result = await product.result(await product.start(limits={"drain": "PT8S"}))
+        await nothing_left_behind(product)
+        report = await product.judgement()
     assert result.outcome is Outcome.ROLLED_BACK, result.reason
     assert "drain_node" in result.reason
     assert BLOCKING["metadata"]["name"] in result.reason
@@ -38,18 +38,18 @@ async def test_a_drain_that_is_blocked_is_rolled_back(tmp_path: Path) -> None:
 
 @pytest.mark.needs("time")
 async def test_a_cancel_during_the_drain_puts_everything_back(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.reach(handle, "drain_node")
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, "drain_node")
         await handle.cancel()
         with pytest.raises(WorkflowFailureError) as caught:
             await handle.result()
         assert isinstance(caught.value.cause, CancelledError)
-        assert (await scene.progress(handle)).outcome is Outcome.CANCELLED
-        await nothing_left_behind(scene)
-        report = await scene.judgement()
+        assert (await product.progress(handle)).outcome is Outcome.CANCELLED
+        await nothing_left_behind(product)
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
 
@@ -59,54 +59,54 @@ async def test_a_run_that_is_stopped_where_it_has_forgotten_what_it_began_puts_e
     tmp_path: Path,
 ) -> None:
     """Reset, and cancelled before its next task: it knows of the record, and of none of the steps behind it."""
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.reach(handle, "drain_node")
-        await scene.worker.stop(grace=5.0)
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, "drain_node")
+        await product.worker.stop(grace=5.0)
         (point,) = await tasks_that_scheduled(handle, BACK_UP)
-        run_id = await reset_to(scene.client, handle.id, point)
-        again = scene.client.get_workflow_handle(handle.id, run_id=run_id, result_type=ReplacementResult)
+        run_id = await reset_to(product.client, handle.id, point)
+        again = product.client.get_workflow_handle(handle.id, run_id=run_id, result_type=ReplacementResult)
         await again.cancel()
-        await scene.worker.start()
+        await product.worker.start()
         with pytest.raises(WorkflowFailureError) as caught:
             await again.result()
         assert isinstance(caught.value.cause, CancelledError)
         assert await tasks_that_scheduled(again, BACK_UP) == [], "it was to be stopped before"
-        await nothing_left_behind(scene)
-        report = await scene.judgement()
+        await nothing_left_behind(product)
+        report = await product.judgement()
     nothing_lost(report)
     as_before(report)
 
 
 @pytest.mark.needs("time")
 async def test_a_worker_killed_after_the_removal_is_succeeded_by_another(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await scene.start()
-        await scene.reach(handle, "restart_replaced_pod")
-        await scene.worker.kill()
-        await scene.worker.start()
-        result = await scene.result(handle)
-        report = await scene.judgement()
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.destroy()
+        handle = await product.start()
+        await product.reach(handle, "restart_replaced_pod")
+        await product.worker.kill()
+        await product.worker.start()
+        result = await product.result(handle)
+        report = await product.judgement()
     replaced(result, report)
 
 
 @pytest.mark.needs("time")
 async def test_a_new_member_that_cannot_rejoin_leaves_existing_and_the_reason(tmp_path: Path) -> None:
     """Past the removal the flag must not go back; the node does, no survivor may go, and the record says why."""
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        await scene.destroy()
-        handle = await scene.start(limits={"rejoin": "PT15S", "hold": "PT5S"})
-        await scene.reach(handle, "delete_utility_pod")  # once it is added it joins within a second
-        cut = asyncio.create_task(_keep_cut_off(scene, "kube-etcd-1"))
-        result = await scene.result(handle)
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        await product.destroy()
+        handle = await product.start(limits={"rejoin": "PT15S", "hold": "PT5S"})
+        await product.reach(handle, "delete_utility_pod")  # once it is added it joins within a second
+        cut = asyncio.create_task(_keep_cut_off(product, "kube-etcd-1"))
+        result = await product.result(handle)
         cut.cancel()
-        config_map = await scene.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
+        config_map = await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
         assert config_map is not None
         record = Record.from_data(config_map["data"])
-        report = await scene.judgement()
+        report = await product.judgement()
     assert result.outcome is Outcome.LEFT_INCOMPLETE, result.reason
     assert record.outcome is Outcome.LEFT_INCOMPLETE
     assert "existing" in record.reason
@@ -117,9 +117,9 @@ async def test_a_new_member_that_cannot_rejoin_leaves_existing_and_the_reason(tm
     assert report.after.update_strategy == {"type": "OnDelete"}
 
 
-async def _keep_cut_off(scene: Scene, pod: str) -> None:
+async def _keep_cut_off(product: ProductHarness, pod: str) -> None:
     """A pod that is re-created has a new link: cut each one."""
     while True:
         with suppress(LabError):  # there is no such pod at this moment
-            await scene.lab.set_link(pod, up=False)
+            await product.lab.set_link(pod, up=False)
         await asyncio.sleep(0.1)

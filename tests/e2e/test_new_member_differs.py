@@ -7,11 +7,11 @@ import pytest
 from replace_etcd.cluster import POD
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
-from tests.support.attack import FAILED, SETTINGS, arrived, attack, until
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.holds import asked
 from tests.support.lab.kubectl import Kubectl, KubectlError
-from tests.support.scene import NAMESPACE, WITHIN, replaced
+from tests.support.product import FAILED, NAMESPACE, SETTINGS, WITHIN, product_behind_proxy, replaced, until
+from tests.support.stale_attempts import arrived
 from tests.support.way_out import commands_in
 
 DAMAGE = r"""
@@ -19,12 +19,12 @@ for at in $(grep -abo as-written "$1" | cut -d: -f1); do printf XX | dd of="$1" 
 """
 
 
-async def damage(scene):
+async def damage(product):
     """Change a value in the database file of the running member; whether it serves the wrong one."""
     command = ["sh", "-c", DAMAGE, "sh", "/var/lib/etcd/member/snap/db"]
-    done = await scene.cluster.execute(NAMESPACE, FAILED, SETTINGS.container, command, seconds=30)
+    done = await product.cluster.execute(NAMESPACE, FAILED, SETTINGS.container, command, seconds=30)
     assert done.exit_code == 0, done.stderr
-    return "XX-written" in (await scene.etcdctl(FAILED, "get", "damaged", "--consistency=s")).stdout
+    return "XX-written" in (await product.etcdctl(FAILED, "get", "damaged", "--consistency=s")).stdout
 
 
 async def is_accepted(kubectl, removal):
@@ -40,26 +40,28 @@ async def is_accepted(kubectl, removal):
 
 @pytest.mark.needs("time", "namespaces", "kubectl", "etcd-3.5")
 async def test_the_run_holds_and_replaces_it_again_once_it_is_removed(tmp_path):
-    async with attack(tmp_path) as scene:
-        assert (await scene.etcdctl(FAILED, "put", "damaged", "as-written")).exit_code == 0
+    async with product_behind_proxy(tmp_path) as product:
+        assert (await product.etcdctl(FAILED, "put", "damaged", "as-written")).exit_code == 0
         last_change = Held()
-        scene.on_the_wire(Rule(on(method="PATCH", path="poddisruptionbudgets"), last_change, times=None))
-        await scene.destroy()
-        handle = await scene.start()
+        product.set_proxy_rules(
+            Rule(on(method="PATCH", path="poddisruptionbudgets"), last_change, times=None)
+        )
+        await product.destroy()
+        handle = await product.start()
         await arrived(last_change)
-        await until(lambda: damage(scene))
-        (damaged,) = (member.id for member in await scene.members() if member.name == FAILED)
+        await until(lambda: damage(product))
+        (damaged,) = (member.id for member in await product.members() if member.name == FAILED)
         last_change.release()
 
         question = await asyncio.wait_for(asked(handle), WITHIN)
         assert question.phase is Phase.HELD
         assert f"{FAILED} serves other data than the survivors, which agree" in question.reason
         (removal,) = commands_in(question.reason.replace("\n", ";"))
-        await until(lambda: is_accepted(Kubectl(scene.lab.kubeconfig, "", tmp_path), removal))
-        await scene.cluster.wait_for(POD, FAILED, NAMESPACE, lambda pod: not is_ready(pod), seconds=WITHIN)
+        await until(lambda: is_accepted(Kubectl(product.lab.kubeconfig, "", tmp_path), removal))
+        await product.cluster.wait_for(POD, FAILED, NAMESPACE, lambda pod: not is_ready(pod), seconds=WITHIN)
         await handle.execute_update("resolve", {"choice": "retry", "by": "test"})
 
-        result = await scene.result(handle)
-        assert "as-written" in (await scene.etcdctl(FAILED, "get", "damaged", "--consistency=s")).stdout
+        result = await product.result(handle)
+        assert "as-written" in (await product.etcdctl(FAILED, "get", "damaged", "--consistency=s")).stdout
         assert result.new_member_id != damaged
-        replaced(result, await scene.judgement())
+        replaced(result, await product.judgement())

@@ -19,10 +19,16 @@ from replace_etcd.preflight.credentials.rights import Right, new_volume_rights
 from tests.support.deleted_node import delete_node
 from tests.support.holds import asked
 from tests.support.janitor import restore
-from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, as_before, nothing_lost
-from tests.support.scene import scene_of as whole_scene
-from tests.support.worker_account import identity
-from tests.support.worker_account import scene as scene_of
+from tests.support.product import (
+    NAMESPACE,
+    REAL,
+    WITHIN,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_in_lab,
+)
+from tests.support.worker_account import identity, product_with_account
 
 NODE, ELSEWHERE = "node-2", "node-3"
 TIME = pytest.mark.needs("time")
@@ -31,48 +37,48 @@ READ_A_CLASS = Right("get", "storage.k8s.io", "storageclasses")
 """The lab's volumes have none."""
 
 
-async def let_the_old_disk_go_with_its_claim(scene: Scene) -> None:
+async def let_the_old_disk_go_with_its_claim(product: ProductHarness) -> None:
     """Unless the replacement keeps it."""
     policy = {"op": "replace", "path": "/spec/persistentVolumeReclaimPolicy", "value": "Delete"}
-    await scene.cluster.patch(VOLUME, volume_of("kube-etcd-1"), None, [policy])
+    await product.cluster.patch(VOLUME, volume_of("kube-etcd-1"), None, [policy])
 
 
-async def until(scene: Scene, holds: Callable[[LabStatus], bool]) -> None:
+async def until(product: ProductHarness, holds: Callable[[LabStatus], bool]) -> None:
     """Wait until it is true of the lab."""
     async with asyncio.timeout(WITHIN):
-        while not holds(await scene.lab.status()):  # noqa: ASYNC110 - only the lab tells
+        while not holds(await product.lab.status()):  # noqa: ASYNC110 - only the lab tells
             await asyncio.sleep(0.2)
 
 
-async def until_node_is_back(scene: Scene) -> None:
+async def until_node_is_back(product: ProductHarness) -> None:
     """Its kubelet ends what is left of the old pod; until then the lab asks that one, not the new member."""
-    await scene.lab.set_agent(NODE, running=True)
-    await until(scene, lambda lab: lab.nodes[NODE] and all(member.healthy for member in lab.members))
+    await product.lab.set_agent(NODE, running=True)
+    await until(product, lambda lab: lab.nodes[NODE] and all(member.healthy for member in lab.members))
 
 
-async def lose_for_good(scene: Scene, node: str) -> None:
+async def lose_for_good(product: ProductHarness, node: str) -> None:
     """The machine is gone, and its Node was deleted."""
-    await scene.lab.power_off(node)
-    await delete_node(scene.cluster, node)
+    await product.lab.power_off(node)
+    await delete_node(product.cluster, node)
 
 
-async def elsewhere(scene: Scene, **fields: Any) -> Run:
+async def elsewhere(product: ProductHarness, **fields: Any) -> Run:
     """A replacement that has been told that the node is off."""
-    run = await scene.start(new_volume=True, **fields)
+    run = await product.start(new_volume=True, **fields)
     await asked(run)
     await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
     return run
 
 
-async def node_of(scene: Scene, pod: str) -> str:
-    found = await scene.cluster.get(POD, pod, NAMESPACE)
+async def node_of(product: ProductHarness, pod: str) -> str:
+    found = await product.cluster.get(POD, pod, NAMESPACE)
     assert found is not None
     return str(found["spec"]["nodeName"])
 
 
-async def revert_the_edit(scene: Scene) -> None:
+async def revert_the_edit(product: ProductHarness) -> None:
     """As a person or another controller does; with it, the next restart of a survivor could cost the quorum."""
-    found = await scene.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
+    found = await product.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
     assert found is not None
     arguments = found["spec"]["template"]["spec"]["containers"][0]["args"]
     flag = arguments.index("--initial-cluster-state=existing")
@@ -81,14 +87,14 @@ async def revert_the_edit(scene: Scene) -> None:
         {"op": "replace", "path": pointer, "value": "--initial-cluster-state=new"},
         {"op": "replace", "path": "/spec/updateStrategy", "value": {"type": "RollingUpdate"}},
     ]
-    await scene.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, reverted)
+    await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, reverted)
 
 
-async def until_joining(scene: Scene) -> None:
+async def until_joining(product: ProductHarness) -> None:
     """Until new pods join the members that are there, and no rollout restarts the others."""
     async with asyncio.timeout(WITHIN):
         while True:
-            now = (await scene.lab.report()).after
+            now = (await product.lab.report()).after
             if (now.initial_cluster_state, now.update_strategy) == ("existing", {"type": "OnDelete"}):
                 return
             await asyncio.sleep(0.2)
@@ -102,21 +108,21 @@ async def test_it_starts_elsewhere_on_a_new_volume_and_the_old_one_is_kept(
     """With the rights of `deploy/kubernetes/rbac.yaml`: no other is needed."""
     async with (
         identity(kubernetes, tmp_path, whole_node=True, **ROOM_ELSEWHERE) as who,
-        scene_of(who, tmp_path) as scene,
+        product_with_account(who, tmp_path) as product,
     ):
-        await let_the_old_disk_go_with_its_claim(scene)
-        failed = await scene.destroy()
-        await scene.lab.set_agent(NODE, running=False)
-        await until(scene, lambda lab: not lab.nodes[NODE])
-        run = await scene.start(new_volume=True)
+        await let_the_old_disk_go_with_its_claim(product)
+        failed = await product.destroy()
+        await product.lab.set_agent(NODE, running=False)
+        await until(product, lambda lab: not lab.nodes[NODE])
+        run = await product.start(new_volume=True)
         assert "confirm_node_down" in (await asked(run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
-        result = await scene.result(run)
-        await until_node_is_back(scene)
-        pod = await scene.cluster.get(POD, failed, NAMESPACE)
-        claim = await scene.cluster.get(CLAIM, claim_of(failed), NAMESPACE)
-        old = await scene.cluster.get(VOLUME, volume_of(failed))
-        report = await scene.judgement()
+        result = await product.result(run)
+        await until_node_is_back(product)
+        pod = await product.cluster.get(POD, failed, NAMESPACE)
+        claim = await product.cluster.get(CLAIM, claim_of(failed), NAMESPACE)
+        old = await product.cluster.get(VOLUME, volume_of(failed))
+        report = await product.judgement()
         refused, unused = who.refused(), who.unused(new_volume_rights(NAMESPACE))
     assert result.outcome == "replaced", result.reason
     assert (refused, unused) == (set(), {READ_A_CLASS})
@@ -138,23 +144,23 @@ async def test_a_new_member_that_is_lost_with_its_node_is_replaced_in_its_turn(
 ) -> None:
     """The hold names the way out, and it leads to the end."""
     options = LabOptions.model_validate({"kubernetes": kubernetes, **ROOM_ELSEWHERE})
-    async with whole_scene(options, tmp_path) as scene:
-        failed = await scene.destroy()
-        run = await scene.start(limits={"rejoin": 5})
-        await scene.reach(run, "promote_member")
-        await lose_for_good(scene, NODE)
+    async with product_in_lab(options, tmp_path) as product:
+        failed = await product.destroy()
+        run = await product.start(limits={"rejoin": 5})
+        await product.reach(run, "promote_member")
+        await lose_for_good(product, NODE)
         await asked(run)
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
         held = await asked(run)
         assert "resolve abandon and start again with --new-volume" in held.reason
         await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-        assert (await scene.result(run)).outcome == "left_incomplete"
-        run = await scene.start(new_volume=True)
+        assert (await product.result(run)).outcome == "left_incomplete"
+        run = await product.start(new_volume=True)
         assert "confirm_node_down" in (await asked(run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
-        result = await scene.result(run)
-        pod = await scene.cluster.get(POD, failed, NAMESPACE)
-        report = await scene.judgement()
+        result = await product.result(run)
+        pod = await product.cluster.get(POD, failed, NAMESPACE)
+        report = await product.judgement()
     assert result.outcome == "replaced", result.reason
     nothing_lost(report)
     as_before(report)
@@ -162,18 +168,18 @@ async def test_a_new_member_that_is_lost_with_its_node_is_replaced_in_its_turn(
     assert (pod or {})["spec"]["nodeName"] == ELSEWHERE
 
 
-async def goes_on(scene: Scene, run: Run, end: str) -> Run:
+async def goes_on(product: ProductHarness, run: Run, end: str) -> Run:
     """The run that goes on: this one, or the next after its end."""
     if end == "terminate":
         await run.terminate("by mistake")
-        assert (await restore(scene.client)).outcome == "interrupted"
-        return await scene.start(new_volume=True)
+        assert (await restore(product.client)).outcome == "interrupted"
+        return await product.start(new_volume=True)
     await asked(run)
     await run.execute_update("resolve", {"choice": end, "by": "ann"})
     if end == "retry":
         return run
-    assert (await scene.result(run)).outcome == "left_incomplete"
-    return await scene.start(new_volume=True)
+    assert (await product.result(run)).outcome == "left_incomplete"
+    return await product.start(new_volume=True)
 
 
 @pytest.mark.needs("time")
@@ -186,26 +192,26 @@ async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: P
         "REPLACE_ETCD_SNAPSHOT_DIR": str(snapshots),
         "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0",
     }
-    async with whole_scene(LabOptions(spare_nodes=2), tmp_path, **settings) as scene:
-        failed = await scene.destroy()
-        await lose_for_good(scene, NODE)
-        run = await elsewhere(scene, join_as="learner", limits={"rejoin": 5})
-        await scene.reach(run, "promote_member")
-        second = await node_of(scene, failed)
-        await lose_for_good(scene, second)
-        run = await goes_on(scene, run, end)
+    async with product_in_lab(LabOptions(spare_nodes=2), tmp_path, **settings) as product:
+        failed = await product.destroy()
+        await lose_for_good(product, NODE)
+        run = await elsewhere(product, join_as="learner", limits={"rejoin": 5})
+        await product.reach(run, "promote_member")
+        second = await node_of(product, failed)
+        await lose_for_good(product, second)
+        run = await goes_on(product, run, end)
         assert "confirm_node_down" in (await asked(run)).choices
-        await revert_the_edit(scene)
-        await until_joining(scene)
+        await revert_the_edit(product)
+        await until_joining(product)
         (snapshots / NAMESPACE).rename(tmp_path / "earlier")
         (snapshots / NAMESPACE).touch()  # the preflight does not notice that no snapshot can be kept
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
         assert "the snapshot cannot be written" in (await asked(run)).reason
-        await until_joining(scene)
+        await until_joining(product)
         (snapshots / NAMESPACE).unlink()
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        result = await scene.result(run)
-        report = await scene.judgement()
+        result = await product.result(run)
+        report = await product.judgement()
     assert result.outcome == "replaced", result.reason
     nothing_lost(report)
     as_before(report)

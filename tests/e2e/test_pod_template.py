@@ -9,10 +9,10 @@ from lab.observe import is_ready
 from lab.options import LabOptions
 from replace_etcd.models.plan import Verdict
 from replace_etcd.temporal.replacements import attempt
-from tests.support.attack import newer_etcd
+from tests.support.backends.lab import newer_etcd
 from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import said_of
-from tests.support.scene import NAMESPACE, WITHIN, nothing_lost, replaced, scene_of
+from tests.support.product import NAMESPACE, WITHIN, nothing_lost, product_in_lab, replaced
 from tests.support.waiting import until
 from tests.support.way_out import commands_in
 
@@ -27,28 +27,28 @@ async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_
     Not with etcd 3.5.1, which can lose a write if it is killed while it catches up.
     """
     probe = {"httpGet": {"path": "/health", "port": 2399}, "periodSeconds": 1, "failureThreshold": 1}
-    async with scene_of(newer_etcd(shapes=("on-delete",)), tmp_path) as scene:
-        async with KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin:
+    async with product_in_lab(newer_etcd(shapes=("on-delete",)), tmp_path) as product:
+        async with KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin:
             container = {"name": "kube-etcd", "startupProbe": probe}
             body = {"spec": {"template": {"spec": {"containers": [container]}}}}
             await admin.patch("statefulsets", "kube-etcd", body, NAMESPACE, content_type=STRATEGIC)
-        await scene.destroy("kube-etcd-1", "corrupt-wal")
-        handle = await scene.start()
+        await product.destroy("kube-etcd-1", "corrupt-wal")
+        handle = await product.start()
         told: list[str] = []
 
         async def is_told() -> bool:
-            running = await attempt(await handle.describe(), await scene.progress(handle))
+            running = await attempt(await handle.describe(), await product.progress(handle))
             if running is not None and "was restarted" in running.words:
                 told.append(running.words)
             return bool(told)
 
         await until(is_told, within=WITHIN)
         assert "startupProbe (GET :2399/health)" in told[0]
-        kubectl = Kubectl(scene.lab.kubeconfig, "", tmp_path)
+        kubectl = Kubectl(product.lab.kubeconfig, "", tmp_path)
         for words in commands_in(told[0]):
             await kubectl(*words)
-        result = await scene.result(handle)
-        report = await scene.judgement()
+        result = await product.result(handle)
+        report = await product.judgement()
     replaced(result, report)
     assert result.plan is not None
     assert said_of(result.plan, "probes of new pods")[0] is Verdict.WARN
@@ -59,17 +59,17 @@ async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_pa
     """Its Service hides it until then, and the leader sends the snapshot to its name."""
     probe = {"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1}
     async with (
-        scene_of(LabOptions(shapes=("on-delete",)), tmp_path) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+        product_in_lab(LabOptions(shapes=("on-delete",)), tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
         container = {"name": "kube-etcd", "readinessProbe": probe}
         body = {"spec": {"template": {"spec": {"containers": [container]}}}}
         await admin.patch("statefulsets", "kube-etcd", body, NAMESPACE, content_type=STRATEGIC)
         await admin.patch("services", "kube-etcd", {"spec": {"publishNotReadyAddresses": None}}, NAMESPACE)
         before = await admin.get("services", "kube-etcd", NAMESPACE)
-        await scene.destroy("kube-etcd-1", "corrupt-wal")
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+        await product.destroy("kube-etcd-1", "corrupt-wal")
+        result = await product.result(await product.start())
+        report = await product.judgement()
         after = await admin.get("services", "kube-etcd", NAMESPACE)
     assert (result.outcome, result.left) == ("replaced", []), result.reason
     nothing_lost(report)
@@ -85,8 +85,8 @@ async def test_a_partition_that_was_left_over_stays_and_restarts_nobody(tmp_path
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}
     template = {"metadata": {"annotations": {"tried": "on the last pod first"}}}
     async with (
-        scene_of(LabOptions(), tmp_path) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+        product_in_lab(LabOptions(), tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
 
         async def pods() -> dict[str, tuple[str, bool, bool]]:
@@ -108,8 +108,8 @@ async def test_a_partition_that_was_left_over_stays_and_restarts_nobody(tmp_path
         await admin.patch("statefulsets", "kube-etcd", body, NAMESPACE)
         await until(last_pod_is_new)
         before = await pods()
-        await scene.destroy("kube-etcd-1", "corrupt-wal")
-        result = await scene.result(await scene.start())
+        await product.destroy("kube-etcd-1", "corrupt-wal")
+        result = await product.result(await product.start())
         found = await admin.get("statefulsets", "kube-etcd", NAMESPACE)
         after = await pods()
     assert (result.outcome, result.left) == ("replaced", []), result.reason

@@ -8,25 +8,25 @@ from lab.options import LabOptions
 from replace_etcd.cluster import NODE, PDB, POD, STATEFUL_SET
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.support.scene import NAMESPACE, Scene, scene_of
+from tests.support.product import NAMESPACE, ProductHarness, product_in_lab
 
 
-async def versions(scene: Scene) -> dict[str, str]:
+async def versions(product: ProductHarness) -> dict[str, str]:
     """The state of everything that a replacement could change, by resourceVersion or spec."""
     found = {}
     for kind in (STATEFUL_SET, PDB):
-        for item in await scene.cluster.find(kind, NAMESPACE):
+        for item in await product.cluster.find(kind, NAMESPACE):
             found[f"{kind.kind}/{item['metadata']['name']}"] = str(item["spec"])
-    for item in await scene.cluster.find(POD, NAMESPACE):
+    for item in await product.cluster.find(POD, NAMESPACE):
         found[item["metadata"]["name"]] = item["metadata"]["uid"]
-    for item in await scene.cluster.find(NODE):
+    for item in await product.cluster.find(NODE):
         found[item["metadata"]["name"]] = f"{item['spec']} {item['metadata'].get('annotations')}"
     return found
 
 
-async def refusal(scene: Scene, **fields: object) -> dict[str, str]:
+async def refusal(product: ProductHarness, **fields: object) -> dict[str, str]:
     """The checks that refuse a request, with their evidence."""
-    result: ReplacementResult = await scene.result(await scene.start(**fields))
+    result: ReplacementResult = await product.result(await product.start(**fields))
     assert result.outcome is Outcome.REFUSED, result.outcome
     assert result.plan is not None
     assert all(check.way_out for check in result.plan.refusals)
@@ -35,18 +35,19 @@ async def refusal(scene: Scene, **fields: object) -> dict[str, str]:
 
 @pytest.mark.needs("minutes")
 async def test_looking_changes_nothing_and_refusals_name_their_evidence(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        before = await versions(scene)
-        assert list(await refusal(scene)) == ["exactly one failed member"]
-        assert "no-such-cluster" in (await refusal(scene, user_cluster="no-such-cluster"))["StatefulSet"]
-        await scene.destroy("kube-etcd-1", "corrupt-wal")
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        before = await versions(product)
+        assert list(await refusal(product)) == ["exactly one failed member"]
+        assert "no-such-cluster" in (await refusal(product, user_cluster="no-such-cluster"))["StatefulSet"]
+        await product.destroy("kube-etcd-1", "corrupt-wal")
 
         assert (
-            "kube-etcd-2 answers" in (await refusal(scene, failed_replica="kube-etcd-2"))["the named replica"]
+            "kube-etcd-2 answers"
+            in (await refusal(product, failed_replica="kube-etcd-2"))["the named replica"]
         )
-        assert "not on node-9" in (await refusal(scene, node="node-9"))["node"]
+        assert "not on node-9" in (await refusal(product, node="node-9"))["node"]
 
-        planned = await scene.result(await scene.start(dry_run=True))
+        planned = await product.result(await product.start(dry_run=True))
         assert planned.outcome is Outcome.PLANNED
         assert planned.plan is not None
         assert planned.plan.target is not None
@@ -59,7 +60,7 @@ async def test_looking_changes_nothing_and_refusals_name_their_evidence(tmp_path
         assert not any(name.startswith("kube-etcd-") for name in evicted)
         assert any("it would be admitted" in check.evidence for check in planned.plan.checks)
 
-        await scene.lab.destroy("kube-etcd-2", "corrupt-db")  # wiped, it may rejoin under its old id
-        assert "the quorum is lost" in (await refusal(scene))["exactly one failed member"]
-        after = await versions(scene)
+        await product.lab.destroy("kube-etcd-2", "corrupt-db")  # wiped, it may rejoin under its old id
+        assert "the quorum is lost" in (await refusal(product))["exactly one failed member"]
+        after = await versions(product)
     assert after == before

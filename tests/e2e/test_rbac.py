@@ -30,10 +30,10 @@ from replace_etcd.preflight.credentials.rights import (
 from replace_etcd.settings import Settings
 from tests.support.lab.kubectl import Kubectl
 from tests.support.meddling import annotate, into_the_drain, let_it_drain, nothing_left
+from tests.support.product import NAMESPACE, REAL, WITHIN, ProductHarness, replaced
 from tests.support.rbac import rights_of, roles, without
-from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, replaced
 from tests.support.waiting import until
-from tests.support.worker_account import Identity, Json, identity, scene
+from tests.support.worker_account import Identity, Json, identity, product_with_account
 
 pytestmark = [pytest.mark.needs("namespaces", "kubectl")]
 
@@ -60,18 +60,21 @@ async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path, 
     The flag is in a ConfigMap, of which an earlier replacement has left a copy: only that one is updated.
     """
     options = {"whole_node": True, "shapes": IN_CONFIG_MAP}
-    async with identity(kubernetes, tmp_path, **options) as who, scene(who, tmp_path) as play:
-        await play.destroy()
+    async with (
+        identity(kubernetes, tmp_path, **options) as who,
+        product_with_account(who, tmp_path) as product,
+    ):
+        await product.destroy()
         copy = {"name": copy_name(Settings()), "annotations": {COPY_OF: OPTIONS}}
-        await play.cluster.create(CONFIG_MAP, {"metadata": copy}, NAMESPACE)
-        await annotate(play, "replace-etcd/exclusive", OTHER_NAMESPACE)
-        handle = await play.start()
-        await play.reach(handle, "take_node")
+        await product.cluster.create(CONFIG_MAP, {"metadata": copy}, NAMESPACE)
+        await annotate(product, "replace-etcd/exclusive", OTHER_NAMESPACE)
+        handle = await product.start()
+        await product.reach(handle, "take_node")
         await until(lambda: _watches_a_node(who), within=WITHIN)
-        await annotate(play, "replace-etcd/exclusive", None)
-        result = await play.result(handle)
-        await nothing_left(play)
-        report = await play.judgement()
+        await annotate(product, "replace-etcd/exclusive", None)
+        result = await product.result(handle)
+        await nothing_left(product)
+        report = await product.judgement()
         await until(lambda: _describe_tells_the_story(who, tmp_path), within=WITHIN)
     replaced(result, report)
     assert permissions(result.plan).verdict is Verdict.OK  # type: ignore[arg-type]
@@ -98,15 +101,18 @@ async def _watches_a_node(who: Identity) -> bool:
 @KUBERNETES
 async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, kubernetes: str) -> None:
     """It would like to name the other tenants of the node, may not, and says so."""
-    async with identity(kubernetes, tmp_path, whole_node=False) as who, scene(who, tmp_path) as play:
-        await play.destroy("kube-etcd-2")
-        refused = await play.result(await play.start())
+    async with (
+        identity(kubernetes, tmp_path, whole_node=False) as who,
+        product_with_account(who, tmp_path) as product,
+    ):
+        await product.destroy("kube-etcd-2")
+        refused = await product.result(await product.start())
         assert refused.outcome is Outcome.REFUSED
         assert permissions(refused.plan).evidence == (  # type: ignore[arg-type]
             "missing: list pods (cluster-wide), watch pods (cluster-wide), create pods/eviction (cluster-wide)"
         )
-        result = await play.result(await play.start(drain="replica"))
-        report = await play.judgement()
+        result = await product.result(await product.start(drain="replica"))
+        report = await product.judgement()
     replaced(result, report)
     (neighbours,) = [c for c in result.plan.checks if c.name == "other user clusters"]  # type: ignore[union-attr]
     assert (neighbours.verdict, "may not list" in neighbours.evidence) == (Verdict.WARN, True)
@@ -120,27 +126,30 @@ async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, 
 @KUBERNETES
 async def test_the_ways_back_and_the_janitor_need_no_other_right(tmp_path: Path, kubernetes: str) -> None:
     """Cancelled in the drain, terminated in the drain and restored by the Schedule, then carried out."""
-    async with identity(kubernetes, tmp_path, whole_node=True) as who, scene(who, tmp_path) as play:
-        await play.destroy()
-        cancelled = await into_the_drain(play)
+    async with (
+        identity(kubernetes, tmp_path, whole_node=True) as who,
+        product_with_account(who, tmp_path) as product,
+    ):
+        await product.destroy()
+        cancelled = await into_the_drain(product)
         await cancelled.cancel()
         with pytest.raises(WorkflowFailureError):
             await cancelled.result()
-        await nothing_left(play)
-        terminated = await play.start()
-        await play.reach(terminated, "drain_node")
+        await nothing_left(product)
+        terminated = await product.start()
+        await product.reach(terminated, "drain_node")
         await terminated.terminate("a test")
-        await until(lambda: _restored(play), within=WITHIN)
-        await let_it_drain(play)
-        result = await play.result(await play.start())
-        report = await play.judgement()
+        await until(lambda: _restored(product), within=WITHIN)
+        await let_it_drain(product)
+        result = await product.result(await product.start())
+        report = await product.judgement()
     replaced(result, report)
     assert result.resumed_from is None, "the janitor had put everything back"
     assert who.refused() == set()
 
 
-async def _restored(play: Scene) -> bool:
-    return await play.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
+async def _restored(product: ProductHarness) -> bool:
+    return await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
 
 
 @pytest.mark.needs("time")

@@ -14,9 +14,9 @@ from lab.options import LabOptions
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
+from tests.support.activity_harness import ActivityHarness, activities_in_lab
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
-from tests.support.preflight_in_lab import Looking, looking
-from tests.support.scene import NAMESPACE, REAL, SIMULATED
+from tests.support.product import NAMESPACE, REAL, SIMULATED
 
 WARN, OK = Verdict.WARN, Verdict.OK
 READY = {"type": "Ready", "status": "True"}
@@ -59,11 +59,11 @@ EXPECTED = {
 
 
 @asynccontextmanager
-async def owner_says(look: Looking, status: Any, *, v2: bool = False) -> AsyncIterator[None]:
+async def owner_says(harness: ActivityHarness, status: Any, *, v2: bool = False) -> AsyncIterator[None]:
     """The user cluster in another state, until the block ends."""
 
     async def say(status: Any, *, v2: bool) -> None:
-        patch = look.admin.patch
+        patch = harness.kube.patch
         await patch(OWNER_RESOURCE, NAMESPACE, {"spec": {"enableControlplaneV2": v2}}, OWNER_NAMESPACE)
         await patch(OWNER_RESOURCE, NAMESPACE, {"status": status}, OWNER_NAMESPACE, subresource="status")
 
@@ -77,24 +77,24 @@ async def owner_says(look: Looking, status: Any, *, v2: bool = False) -> AsyncIt
 async def test_every_refusal_is_shown_at_once_and_is_gone_once_it_is_mended(
     tmp_path: Path, kubernetes: str
 ) -> None:
-    async with looking(LabOptions.model_validate({"kubernetes": kubernetes})) as look:
-        await look.lab.destroy("kube-etcd-1", "corrupt-wal")
-        await nothing_stands_against_it(look)
-        await everything_is_refused_at_once(look)
-        await what_is_no_reason_to_refuse_is_a_warning(look, tmp_path)
+    async with activities_in_lab(LabOptions.model_validate({"kubernetes": kubernetes})) as harness:
+        await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
+        await nothing_stands_against_it(harness)
+        await everything_is_refused_at_once(harness)
+        await what_is_no_reason_to_refuse_is_a_warning(harness, tmp_path)
         async with AsyncExitStack() as stack:
-            await stack.enter_async_context(other_etcd(look, OTHER_NAMESPACE, ready=False))
-            await stack.enter_async_context(other_etcd(look, "default", ready=True))
-            await a_drain_that_would_harm_others_is_refused(look)
-            await a_replacement_beside_others_that_ail_is_not(look)
-        await a_world_that_holds_still_is_told_from_one_that_moved(look)
+            await stack.enter_async_context(other_etcd(harness, OTHER_NAMESPACE, ready=False))
+            await stack.enter_async_context(other_etcd(harness, "default", ready=True))
+            await a_drain_that_would_harm_others_is_refused(harness)
+            await a_replacement_beside_others_that_ail_is_not(harness)
+        await a_world_that_holds_still_is_told_from_one_that_moved(harness)
         if kubernetes == "real":  # the simulated control plane keeps no managedFields
-            await somebody_applies_the_strategy(look)
-        await nothing_stands_against_it(look)
+            await somebody_applies_the_strategy(harness)
+        await nothing_stands_against_it(harness)
 
 
-async def nothing_stands_against_it(look: Looking) -> None:
-    plan = await look.plan()
+async def nothing_stands_against_it(harness: ActivityHarness) -> None:
+    plan = await harness.plan()
     assert plan.target is not None, plan.refusals
     assert plan.target.node_ready
     assert plan.target.node_lease == ""
@@ -111,12 +111,12 @@ async def nothing_stands_against_it(look: Looking) -> None:
     assert "--drain replica" in said["drain"].evidence
 
 
-async def everything_is_refused_at_once(look: Looking) -> None:
+async def everything_is_refused_at_once(harness: ActivityHarness) -> None:
     stop = named("replace-etcd-stop") | {"data": {"reason": "bad firmware"}}
     work = {"conditions": [READY, {"type": "Reconciling", "status": "True"}]}
     settings = {"own_pod": "kube-controller-manager-0"}
-    async with there_is(look, "configmaps", stop, "kube-system"), owner_says(look, work, v2=True):
-        plan = await look.plan(settings, limits={"hold": "P30D"}, require_snapshot=True)
+    async with there_is(harness, "configmaps", stop, "kube-system"), owner_says(harness, work, v2=True):
+        plan = await harness.plan(settings, limits={"hold": "P30D"}, require_snapshot=True)
     assert refused(plan) == {
         *("fleet-wide stop", "no upgrade", "user cluster", "drain", "certificates", "snapshot")
     }
@@ -126,19 +126,19 @@ async def everything_is_refused_at_once(look: Looking) -> None:
     assert "30 days" in said_of(plan, "certificates")[1]
 
 
-async def what_is_no_reason_to_refuse_is_a_warning(look: Looking, tmp_path: Path) -> None:
+async def what_is_no_reason_to_refuse_is_a_warning(harness: ActivityHarness, tmp_path: Path) -> None:
     name = "kube-controller-manager"
     budget = named("blocks-it") | {"spec": {"maxUnavailable": 0, "selector": {"matchLabels": {"app": name}}}}
     doubt = {"conditions": [{"type": "Ready", "status": "Unknown"}], "observedGeneration": 99}
     scratch = [{"name": "scratch", "emptyDir": {}}]
     alone = pod_on(NODES[1], "alone", volumes=scratch, terminationGracePeriodSeconds=1)
     async with (
-        owner_says(look, doubt),
-        there_is(look, "poddisruptionbudgets", budget, OTHER_NAMESPACE),
-        there_is(look, "pods", alone, OTHER_NAMESPACE),
+        owner_says(harness, doubt),
+        there_is(harness, "poddisruptionbudgets", budget, OTHER_NAMESPACE),
+        there_is(harness, "pods", alone, OTHER_NAMESPACE),
     ):
-        await until_blocked(look)
-        plan = await look.plan({"snapshot_dir": tmp_path}, require_snapshot=True, force_drain=True)
+        await until_blocked(harness)
+        plan = await harness.plan({"snapshot_dir": tmp_path}, require_snapshot=True, force_drain=True)
     assert plan.target is not None, plan.refusals
     assert said_of(plan, "no upgrade")[0] is WARN
     assert said_of(plan, "snapshot")[0] is OK
@@ -148,12 +148,12 @@ async def what_is_no_reason_to_refuse_is_a_warning(look: Looking, tmp_path: Path
     assert "blocks-it" in evidence.partition("blocked now")[2]
 
 
-async def until_blocked(look: Looking) -> None:
+async def until_blocked(harness: ActivityHarness) -> None:
     """A budget counts its pods some moments after it is made; until then it lets nobody go, and does not say why."""
-    pod = await look.admin.get("pods", "kube-controller-manager-0", OTHER_NAMESPACE)
+    pod = await harness.kube.get("pods", "kube-controller-manager-0", OTHER_NAMESPACE)
     async with asyncio.timeout(60):
         while True:
-            answer = await look.cluster.evict(
+            answer = await harness.cluster.evict(
                 OTHER_NAMESPACE, pod["metadata"]["name"], uid=pod["metadata"]["uid"], dry_run=True
             )
             if "blocks-it" in answer.reason:
@@ -161,11 +161,11 @@ async def until_blocked(look: Looking) -> None:
             await asyncio.sleep(0.1)
 
 
-async def a_drain_that_would_harm_others_is_refused(look: Looking) -> None:
+async def a_drain_that_would_harm_others_is_refused(harness: ActivityHarness) -> None:
     alone = pod_on(NODES[1], "alone", terminationGracePeriodSeconds=1)
     behind = {"conditions": [READY], "observedGeneration": 0}
-    async with there_is(look, "pods", alone, OTHER_NAMESPACE), owner_says(look, behind):
-        plan = await look.plan({"snapshot_dir": Path("/nowhere")})
+    async with there_is(harness, "pods", alone, OTHER_NAMESPACE), owner_says(harness, behind):
+        plan = await harness.plan({"snapshot_dir": Path("/nowhere")})
     assert refused(plan) == {"no upgrade", "snapshot", "other user clusters", "drain"}
     assert "/nowhere" in said_of(plan, "snapshot")[1]
     assert "observed generation 0" in said_of(plan, "no upgrade")[1]
@@ -178,24 +178,24 @@ async def a_drain_that_would_harm_others_is_refused(look: Looking) -> None:
     assert "it is an etcd pod, too" in evidence
 
 
-async def a_replacement_beside_others_that_ail_is_not(look: Looking) -> None:
+async def a_replacement_beside_others_that_ail_is_not(harness: ActivityHarness) -> None:
     """A dead node breaks one member of many user clusters: one of them has to be the first."""
-    plan = await look.plan({"own_pod": "kube-controller-manager-0"}, drain="replica")
+    plan = await harness.plan({"own_pod": "kube-controller-manager-0"}, drain="replica")
     assert plan.target is not None, plan.refusals
     assert said_of(plan, "other user clusters")[0] is WARN
     assert plan.drained == []
 
 
-async def a_world_that_holds_still_is_told_from_one_that_moved(look: Looking) -> None:
-    target = await look.target()
+async def a_world_that_holds_still_is_told_from_one_that_moved(harness: ActivityHarness) -> None:
+    target = await harness.planned_target()
 
     async def edit(flag: str, strategy: Any) -> None:
         values = {target.flag.path: flag, "/spec/updateStrategy": strategy}
         patch = [{"op": "replace", "path": path, "value": value} for path, value in values.items()]
-        await look.admin.patch("statefulsets", "kube-etcd", patch, NAMESPACE)
+        await harness.kube.patch("statefulsets", "kube-etcd", patch, NAMESPACE)
 
     async def recheck() -> None:
-        await recheck_before_change(look.tools(), look.survivors(), target, moment=Moment.EVICTION)
+        await recheck_before_change(harness.tools, harness.survivors(), target, moment=Moment.EVICTION)
 
     with pytest.raises(PreconditionFailed, match="reverted the edit"):
         await recheck()
@@ -204,7 +204,10 @@ async def a_world_that_holds_still_is_told_from_one_that_moved(look: Looking) ->
     stop = named("replace-etcd-stop") | {"data": {"reason": "bad firmware"}}
     claim = {"name": "data", "persistentVolumeClaim": {"claimName": target.claim}}
     debug = pod_on(NODES[1], "debug", volumes=[claim], terminationGracePeriodSeconds=1)
-    async with there_is(look, "configmaps", stop, "kube-system"), there_is(look, "pods", debug, NAMESPACE):
+    async with (
+        there_is(harness, "configmaps", stop, "kube-system"),
+        there_is(harness, "pods", debug, NAMESPACE),
+    ):
         with pytest.raises(PreconditionFailed) as caught:
             await recheck()
     assert "bad firmware" in str(caught.value)
@@ -212,7 +215,7 @@ async def a_world_that_holds_still_is_told_from_one_that_moved(look: Looking) ->
     await edit(target.flag.original, target.update_strategy)
 
 
-async def somebody_applies_the_strategy(look: Looking) -> None:
+async def somebody_applies_the_strategy(harness: ActivityHarness) -> None:
     """The way out is carried out as it is written, and works."""
     applied = {"apiVersion": "apps/v1", "kind": "StatefulSet", **named("kube-etcd")}
     applied["spec"] = {"updateStrategy": {"type": "RollingUpdate"}}
@@ -221,19 +224,19 @@ async def somebody_applies_the_strategy(look: Looking) -> None:
     async def apply(manager: str) -> None:
         params = {"fieldManager": manager, "force": "true"}
         kind = "application/apply-patch+yaml"
-        await look.admin.request("PATCH", path, body=applied, content_type=kind, params=params)
+        await harness.kube.request("PATCH", path, body=applied, content_type=kind, params=params)
 
     await apply("helm")  # by a person, who does not do so again by itself
-    plan = await look.plan()
+    plan = await harness.plan()
     assert plan.target is not None, plan.refusals
     assert said_of(plan, "no other manager") == (WARN, "helm applies /spec/updateStrategy")
     await apply("gitops")
-    plan = await look.plan()
+    plan = await harness.plan()
     assert refused(plan) == {"no other manager"}
     assert "gitops applies /spec/updateStrategy" in said_of(plan, "no other manager")[1]
     (check,) = plan.refusals
     assert '{"op":"replace","path":"/metadata/managedFields","value":[{}]}' in check.way_out
-    await look.admin.patch(
+    await harness.kube.patch(
         "statefulsets",
         "kube-etcd",
         [{"op": "replace", "path": "/metadata/managedFields", "value": [{}]}],

@@ -10,17 +10,17 @@ import pytest
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.options import LabOptions
-from tests.support.scene import replaced, scene_of
+from tests.support.product import product_in_lab, replaced
 from tests.support.variants import Variant, parameters
 from tests.support.waiting import WITHOUT_A_QUORUM
 
 
 @pytest.mark.parametrize("variant", parameters())
 async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) -> None:
-    async with scene_of(variant.lab, tmp_path) as scene:
-        failed = await scene.destroy(variant.replica, variant.fault)
-        result = await scene.result(await scene.start(failed_replica=failed, **variant.request))
-        report = await scene.judgement()
+    async with product_in_lab(variant.lab, tmp_path) as product:
+        failed = await product.destroy(variant.replica, variant.fault)
+        result = await product.result(await product.start(failed_replica=failed, **variant.request))
+        report = await product.judgement()
     replaced(result, report)
     assert result.replica == failed
     assert report.traffic.longest_gap_seconds < WITHOUT_A_QUORUM
@@ -43,10 +43,10 @@ async def test_every_line_of_etcd_is_replaced_alike(tmp_path: Path, line: str) -
     kept = tmp_path / "snapshots"
     kept.mkdir()
     lab = LabOptions.model_validate({"etcd": etcd})
-    async with scene_of(lab, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(kept)) as scene:
-        await scene.destroy()
-        result = await scene.result(await scene.start(require_snapshot=True))
-        report = await scene.judgement()
+    async with product_in_lab(lab, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(kept)) as product:
+        await product.destroy()
+        result = await product.result(await product.start(require_snapshot=True))
+        report = await product.judgement()
     replaced(result, report)
     assert report.etcd == etcd.name
     assert result.snapshot is not None
@@ -58,10 +58,10 @@ async def test_every_line_of_etcd_is_replaced_alike(tmp_path: Path, line: str) -
 @pytest.mark.needs("minutes")
 async def test_the_new_member_of_etcd_3_5_1_joins_as_a_voter(tmp_path: Path) -> None:
     """Where ETCD_ASSETS is set, the other tests run a release whose new member joins as a learner."""
-    async with scene_of(LabOptions(etcd=distributed_etcd_folder()), tmp_path) as scene:
-        await scene.destroy()
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+    async with product_in_lab(LabOptions(etcd=distributed_etcd_folder()), tmp_path) as product:
+        await product.destroy()
+        result = await product.result(await product.start())
+        report = await product.judgement()
     replaced(result, report)
     assert report.etcd == "3.5.1"
     added = next(step for step in result.steps if step.name == "add_member")

@@ -21,8 +21,8 @@ from tests.support.meddling import (
     let_it_start,
     nothing_left,
 )
+from tests.support.product import NAMESPACE, REAL, WITHIN, ProductHarness, product_in_lab
 from tests.support.restore_script import IMAGE, SCRIPT, saved_from, typed
-from tests.support.scene import NAMESPACE, REAL, WITHIN, Scene, scene_of
 from tests.support.waiting import until
 
 SETTINGS = Settings()
@@ -31,11 +31,11 @@ KEPT, SAVED = "what the worker has kept", "what the last member has"
 pytestmark = [pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")]
 
 
-async def etcdctl(scene: Scene, pod: str, *words: str) -> str:
+async def etcdctl(product: ProductHarness, pod: str, *words: str) -> str:
     """Ask one member."""
     access = documented_access(SETTINGS)
     order = command(list(words), access, endpoint=access.endpoint, seconds=10)
-    answer = await scene.cluster.execute(NAMESPACE, pod, "kube-etcd", order, seconds=30)
+    answer = await product.cluster.execute(NAMESPACE, pod, "kube-etcd", order, seconds=30)
     assert answer.exit_code == 0, answer
     return answer.stdout
 
@@ -48,32 +48,32 @@ async def test_a_user_cluster_without_a_quorum_comes_back(
 ) -> None:
     kept = tmp_path / "kept"
     kept.mkdir()
-    async with scene_of(etcd_35(kubernetes), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(kept)) as scene:
-        await etcdctl(scene, LAST, "put", "from-before", "yes")
-        await scene.destroy()
-        handle = await into_the_window(scene, limits={"rejoin": "PT5S"})
-        await asked(scene, handle)
+    async with product_in_lab(etcd_35(kubernetes), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(kept)) as product:
+        await etcdctl(product, LAST, "put", "from-before", "yes")
+        await product.destroy()
+        handle = await into_the_window(product, limits={"rejoin": "PT5S"})
+        await asked(product, handle)
         (snapshot,) = kept.glob("*/*.db")
-        code, said = await typed(scene, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
+        code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert (code, "still has a quorum. Replace the failed member instead" in said) == (1, True), said
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-        assert (await scene.result(handle)).outcome is Outcome.LEFT_INCOMPLETE
+        assert (await product.result(handle)).outcome is Outcome.LEFT_INCOMPLETE
 
-        await etcdctl(scene, LAST, "put", "from-after", "yes")
-        await let_it_start(scene)
+        await etcdctl(product, LAST, "put", "from-after", "yes")
+        await let_it_start(product)
         if source == KEPT:  # no pod but the last is Ready then: the controller would wait for them
-            await until(lambda: a_learner_serves(scene), within=WITHIN)
-            await scene.lab.destroy("kube-etcd-1", "corrupt-wal")
-        await scene.lab.destroy("kube-etcd-0", "corrupt-wal")
+            await until(lambda: a_learner_serves(product), within=WITHIN)
+            await product.lab.destroy("kube-etcd-1", "corrupt-wal")
+        await product.lab.destroy("kube-etcd-0", "corrupt-wal")
         if source == SAVED:
-            snapshot = await saved_from(scene, LAST, tmp_path)
-        code, said = await typed(scene, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
+            snapshot = await saved_from(product, LAST, tmp_path)
+        code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert code == 0, said
-        members = (await scene.lab.status()).members
+        members = (await product.lab.status()).members
         assert [(member.healthy, member.learner) for member in members] == [(True, False)] * 3, said
 
-        result = await scene.result(await scene.start())
+        result = await product.result(await product.start())
         assert result.outcome is Outcome.REPLACED, result.reason
-        await nothing_left(scene)
-        there = await etcdctl(scene, "kube-etcd-0", "get", "from-", "--prefix", "--keys-only")
+        await nothing_left(product)
+        there = await etcdctl(product, "kube-etcd-0", "get", "from-", "--prefix", "--keys-only")
     assert there.split() == (["from-after", "from-before"] if source == SAVED else ["from-before"])

@@ -22,8 +22,8 @@ from lab.runner import running_lab
 from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.lab.kubectl import Kubectl, KubectlError
+from tests.support.product import NAMESPACE
 from tests.support.restore_script import IMAGE, SCRIPT, saved_from, typed
-from tests.support.scene import NAMESPACE
 
 CERTIFICATES = "/certificates"
 FLAGS = (
@@ -109,19 +109,19 @@ async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path, et
         kubectl = Kubectl(lab.kubeconfig, NAMESPACE, tmp_path)
         await run_api_server(lab)
         await answer(kubectl, "create", "configmap", "before")
-        scene: Any = SimpleNamespace(lab=lab)
-        snapshot = await saved_from(scene, "kube-etcd-2", tmp_path)
+        product: Any = SimpleNamespace(lab=lab)
+        snapshot = await saved_from(product, "kube-etcd-2", tmp_path)
         await answer(kubectl, "create", "configmap", "later")
         for replica in ("kube-etcd-0", "kube-etcd-1"):
             await lab.destroy(replica, "corrupt-wal")
 
         damaged = tmp_path / "damaged.db"
         damaged.write_bytes(snapshot.read_bytes()[:-1000])
-        code, said = await typed(scene, tmp_path, SCRIPT, NAMESPACE, damaged, IMAGE)
+        code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, damaged, IMAGE)
         assert (code, "no data was changed" in said) == (1, True), said
         assert scaled(tmp_path / "audit.log") == ORDER, said
 
-        code, said = await typed(scene, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
+        code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert code == 0, said
         assert ("restart whatever caches objects" in said) is (etcd == "3.5.1"), said
         assert scaled(tmp_path / "audit.log") == ORDER * 2, said

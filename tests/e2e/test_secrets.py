@@ -1,6 +1,5 @@
 """Of a whole replacement nothing secret stays anywhere, and Temporal cannot read what is stored there."""
 
-import asyncio
 import base64
 import json
 import re
@@ -16,10 +15,8 @@ from sqlalchemy import make_url
 from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 
-from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.processes import Component
-from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.api.tokens import add, new_token
 from replace_etcd.audit.schema import engine_of, metadata
@@ -29,9 +26,10 @@ from replace_etcd.temporal.replacements import handle
 from tests.support import postgres
 from tests.support.afterwards import BLOCKING
 from tests.support.api_process import url_of
+from tests.support.backends.lab import lab_backend
 from tests.support.encryption import encrypting, line
 from tests.support.guarded_temporal import certificates, guarded
-from tests.support.scene import NAMESPACE, Scene, replaced, worker_of
+from tests.support.product import NAMESPACE, ProductHarness, replaced
 
 REASON = "a disk that ann broke"
 REQUEST = {"user_cluster": NAMESPACE, "reason": REASON}
@@ -136,25 +134,25 @@ def tokens(tmp_path):
 
 
 @asynccontextmanager
-async def guarded_scene(directory, settings, options):
-    """A scene whose worker and API reach Temporal by certificate and API key only; yields the API's URL, too."""
+async def guarded_product(directory, settings, options):
+    """A product whose worker and API reach Temporal by certificate and API key only; yields the API's URL, too."""
     context, certificate = certificates(directory)
     async with (
         running_temporal(directory) as temporal,
         guarded(temporal.address, context, api_key=settings["TEMPORAL_API_KEY"]) as address,
-        running_lab(options) as lab,
-        KubeClient.from_kubeconfig(lab.kubeconfig) as admin,
+        lab_backend(options) as backend,
     ):
         settings = settings | certificate | {"TEMPORAL_ADDRESS": address}
-        worker = worker_of(temporal, lab, directory, settings)
         command = (sys.executable, "-m", "replace_etcd.cli", "api")
         api = Component("api", command, directory=directory, environment=settings)
         client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
-        await asyncio.gather(worker.start(), api.start())
+        product = ProductHarness(backend, client, temporal, directory)
+        await api.start()
         try:
-            yield Scene(lab, client, admin, worker), await url_of(api)
+            async with product.with_worker(**settings):
+                yield product, await url_of(api)
         finally:
-            await asyncio.gather(worker.stop(grace=5.0), api.stop(grace=5.0))
+            await api.stop(grace=5.0)
 
 
 async def ask(url, token, body):
@@ -192,30 +190,30 @@ async def searched(tmp_path, receiver, audit, tokens, replace, options, destroye
     secrets["the audit's password"] = make_url(audit).password.encode()
     secrets["encryption"] = keys.read_text().split()[1].encode()
     answers = []
-    async with guarded_scene(tmp_path, settings, options) as (scene, api):
+    async with guarded_product(tmp_path, settings, options) as (product, api):
 
         async def result_of(request):
             begun = await ask(f"{api}/v1/replacements", tokens["start"], request)
             answers.append(begun)
-            return await scene.result(handle(scene.client, begun["workflow_id"], begun["id"]))
+            return await product.result(handle(product.client, begun["workflow_id"], begun["id"]))
 
-        secrets |= await keys_of(scene.cluster, scene.lab.kubeconfig)
+        secrets |= await keys_of(product.kube, product.lab.kubeconfig)
         secrets["Temporal's client.key"] = (tmp_path / "CLIENT_KEY").read_bytes()
-        scene.client = encrypting(scene.client, keys)
-        await scene.destroy(*destroyed)
+        product.client = encrypting(product.client, keys)
+        await product.destroy(*destroyed)
         for status in ("firing", "resolved"):
             group = {"version": "4", "alerts": [{"status": status, **ALERT}]}
             answers.append(await ask(f"{api}/v1/webhooks/alertmanager", tokens["alert"], group))
-        await replace(scene, result_of)
-        events = await histories(scene.client)
+        await replace(product, result_of)
+        events = await histories(product.client)
         stored = b"".join(event.SerializeToString() for event in events)
         for event in events:
-            decrypt(event, scene.client.data_converter.payload_codec)
+            decrypt(event, product.client.data_converter.payload_codec)
         places = {
             "histories": b"".join(event.SerializeToString() for event in events),
-            "events": json.dumps(await scene.cluster.list("events", NAMESPACE)).encode(),
+            "events": json.dumps(await product.kube.list("events", NAMESPACE)).encode(),
         }
-    places["log"] = scene.worker.log.read_bytes()
+    places["log"] = product.worker.log.read_bytes()
     places["log of the API"] = (tmp_path / "api.log").read_bytes()
     places["answers of the API"] = json.dumps(answers).encode()
     places["audit"] = rows(audit)
@@ -234,8 +232,8 @@ async def searched(tmp_path, receiver, audit, tokens, replace, options, destroye
 async def test_a_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver, audit, tokens) -> None:
     """Neither a whole one nor one that is refused, since every member is healthy."""
 
-    async def replace(scene, result_of):
-        replaced(await result_of(REQUEST), await scene.judgement())
+    async def replace(product, result_of):
+        replaced(await result_of(REQUEST), await product.judgement())
         result = await result_of(REQUEST)
         assert result.outcome == "refused", result.reason
 
@@ -247,8 +245,8 @@ async def test_nor_does_one_that_fails_in_a_step(tmp_path: Path, receiver, audit
     """This etcd asks for a password, too."""
     budget = BLOCKING["metadata"]
 
-    async def replace(scene, result_of):
-        await scene.cluster.create("poddisruptionbudgets", BLOCKING, budget["namespace"])
+    async def replace(product, result_of):
+        await product.kube.create("poddisruptionbudgets", BLOCKING, budget["namespace"])
         result = await result_of({**REQUEST, "drain": "node", "limits": {"drain": "PT8S"}})
         assert (result.outcome, "drain_node" in result.reason) == ("rolled_back", True), result.reason
 

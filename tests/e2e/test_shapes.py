@@ -17,9 +17,9 @@ from lab.fixture.shapes import SHAPES
 from lab.kube_client import ApiError, KubeClient
 from lab.options import LabOptions
 from replace_etcd.models.plan import Plan
+from tests.support.activity_harness import ActivityHarness, activities_in_lab
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
-from tests.support.preflight_in_lab import Looking, looking
-from tests.support.scene import NAMESPACE, REAL, SIMULATED, replaced, scene_of
+from tests.support.product import NAMESPACE, REAL, SIMULATED, product_in_lab, replaced
 from tests.support.variants import IN_COMMAND
 
 MARK = "replace-etcd/"
@@ -33,10 +33,10 @@ ETCD_PODS = {"matchLabels": {"app": "kube-etcd"}}
 )
 async def test_a_shape_is_carried_out(tmp_path: Path, kubernetes: str, shapes: tuple[str, ...]) -> None:
     lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": shapes})
-    async with scene_of(lab, tmp_path) as scene:
-        await scene.destroy(fault="corrupt-db")
-        result = await scene.result(await scene.start())
-        report = await scene.judgement()
+    async with product_in_lab(lab, tmp_path) as product:
+        await product.destroy(fault="corrupt-db")
+        result = await product.result(await product.start())
+        report = await product.judgement()
     replaced(result, report)
 
 
@@ -48,21 +48,20 @@ async def test_beside_others_and_under_a_budget_that_its_controller_makes_again(
     """Other user clusters, and a pod that nobody may evict, share the node; the budget has a controller of its own."""
     lab = LabOptions.model_validate({"kubernetes": kubernetes})
     async with AsyncExitStack() as stack:
-        scene = await stack.enter_async_context(scene_of(lab, tmp_path))
-        admin = await stack.enter_async_context(KubeClient.from_kubeconfig(scene.lab.kubeconfig))
-        look = Looking(scene.lab, scene.cluster, admin)
+        product = await stack.enter_async_context(product_in_lab(lab, tmp_path))
+        admin, harness = product.kube, ActivityHarness.in_lab(product.backend)
         alone = pod_on(NODES[1], "alone", terminationGracePeriodSeconds=1)
         alone["metadata"]["labels"] = {"app": "alone"}
         never = {"maxUnavailable": 0, "selector": {"matchLabels": {"app": "alone"}}}
-        await stack.enter_async_context(other_etcd(look, OTHER_NAMESPACE, ready=True))
-        await stack.enter_async_context(other_etcd(look, "default", ready=True))
-        await stack.enter_async_context(there_is(look, "pods", alone, OTHER_NAMESPACE))
+        await stack.enter_async_context(other_etcd(harness, OTHER_NAMESPACE, ready=True))
+        await stack.enter_async_context(other_etcd(harness, "default", ready=True))
+        await stack.enter_async_context(there_is(harness, "pods", alone, OTHER_NAMESPACE))
         await admin.create("poddisruptionbudgets", named("never") | {"spec": never}, OTHER_NAMESPACE)
         await stack.enter_async_context(made_again(admin))
         before = await others(admin)
-        await scene.destroy()
-        result = await scene.result(await scene.start(drain="replica"))
-        report = await scene.judgement()
+        await product.destroy()
+        result = await product.result(await product.start(drain="replica"))
+        report = await product.judgement()
         assert await others(admin) == before
         budget = await admin.get("poddisruptionbudgets", "kube-etcd-pdb", NAMESPACE)
         assert not [key for key in budget["metadata"].get("annotations") or {} if key.startswith(MARK)]
@@ -121,47 +120,47 @@ async def test_a_shape_that_is_not_carried_out_is_refused(kubernetes: str) -> No
     """Several at once, since a plan takes some seconds; each is gone once its way out is taken."""
     shapes = ("network-disks", "soft-anti-affinity", "on-delete")
     lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": shapes})
-    async with looking(lab) as look:
-        await look.lab.destroy("kube-etcd-1", "corrupt-wal")
-        own = (await look.admin.get("pods", "kube-etcd-1", NAMESPACE))["spec"]["nodeName"]
-        await a_pod_that_could_start_elsewhere(look, own)
-        await everything_at_once(look, own)
-        plan = await look.plan()
+    async with activities_in_lab(lab) as harness:
+        await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
+        own = (await harness.kube.get("pods", "kube-etcd-1", NAMESPACE))["spec"]["nodeName"]
+        await a_pod_that_could_start_elsewhere(harness, own)
+        await everything_at_once(harness, own)
+        plan = await harness.plan()
         assert plan.target is not None, plan.refusals
         assert plan.target.update_strategy == {"type": "OnDelete"}
-        await an_admission_that_refuses(look)
-        await a_flag_that_an_edit_does_not_reach(look)
+        await an_admission_that_refuses(harness)
+        await a_flag_that_an_edit_does_not_reach(harness)
 
 
-async def a_pod_that_could_start_elsewhere(look: Looking, own: str) -> None:
+async def a_pod_that_could_start_elsewhere(harness: ActivityHarness, own: str) -> None:
     """The way out is taken as it is written, and stays for the rest; and no Secret has such a name."""
     others = [node for node in NODES if node != own]
-    plan = await look.plan({"certificates_secret_prefix": "etcd-"})
+    plan = await harness.plan({"certificates_secret_prefix": "etcd-"})
     assert refused(plan) == {"start elsewhere", "certificates Secret"}
     said = said_of(plan, "start elsewhere")[1]
     assert f"could start on {', '.join(others)}; its anti-affinity is only a preference" in said
     assert f"kubectl cordon {' '.join(others)}" in way_out(plan, "start elsewhere")
     assert "0 Secrets start with etcd-: none" in said_of(plan, "certificates Secret")[1]
     for node in others:
-        await cordon(look, node, to=True)
+        await cordon(harness, node, to=True)
 
 
-async def everything_at_once(look: Looking, own: str) -> None:
+async def everything_at_once(harness: ActivityHarness, own: str) -> None:
     """Two budgets on the failed pod and on a neighbour, a pod alone, two Secrets, a cordon, a rollout."""
     neighbours = {"matchLabels": {"app": "kube-apiserver"}}  # one on each node, with a budget already
     alone = pod_on(own, "alone", terminationGracePeriodSeconds=1)
     async with AsyncExitStack() as stack:
         for name, selector in (("second", ETCD_PODS), ("third", neighbours)):
             budget = named(name) | {"spec": {"minAvailable": 0, "selector": selector}}
-            await stack.enter_async_context(there_is(look, "poddisruptionbudgets", budget, NAMESPACE))
+            await stack.enter_async_context(there_is(harness, "poddisruptionbudgets", budget, NAMESPACE))
         for name in ("etcd-one", "etcd-two"):
-            await stack.enter_async_context(there_is(look, "secrets", named(name), NAMESPACE))
-        await stack.enter_async_context(there_is(look, "pods", alone, OTHER_NAMESPACE))
-        await stack.enter_async_context(a_rollout_under_way(look))
-        await cordon(look, own, to=True)
-        plan = await look.plan({"certificates_secret_prefix": "etcd-"})
-        assert (await look.admin.get("nodes", own))["spec"]["unschedulable"] is True
-        await cordon(look, own, to=False)
+            await stack.enter_async_context(there_is(harness, "secrets", named(name), NAMESPACE))
+        await stack.enter_async_context(there_is(harness, "pods", alone, OTHER_NAMESPACE))
+        await stack.enter_async_context(a_rollout_under_way(harness))
+        await cordon(harness, own, to=True)
+        plan = await harness.plan({"certificates_secret_prefix": "etcd-"})
+        assert (await harness.kube.get("nodes", own))["spec"]["unschedulable"] is True
+        await cordon(harness, own, to=False)
     assert refused(plan) == {
         *("eviction under the budget", "drain", "certificates Secret", "no cordon", "no rollout")
     }
@@ -180,27 +179,27 @@ def way_out(plan: Plan, name: str) -> str:
     return check.way_out
 
 
-async def cordon(look: Looking, node: str, *, to: bool) -> None:
-    await look.admin.patch("nodes", node, {"spec": {"unschedulable": to}})
+async def cordon(harness: ActivityHarness, node: str, *, to: bool) -> None:
+    await harness.kube.patch("nodes", node, {"spec": {"unschedulable": to}})
 
 
-async def an_admission_that_refuses(look: Looking) -> None:
+async def an_admission_that_refuses(harness: ActivityHarness) -> None:
     """What refuses it here is its name; a quota or a policy answers in the same place."""
-    plan = await look.plan({"utility_name_prefix": "Not_A_Name"})
+    plan = await harness.plan({"utility_name_prefix": "Not_A_Name"})
     assert refused(plan) == {"admission of the utility Pod"}
     assert "metadata.name" in said_of(plan, "admission of the utility Pod")[1]
 
 
 @asynccontextmanager
-async def a_rollout_under_way(look: Looking) -> AsyncIterator[None]:
+async def a_rollout_under_way(harness: ActivityHarness) -> AsyncIterator[None]:
     """Under `OnDelete` no pod moves, so that every pod is behind."""
     edit = {"spec": {"template": {"metadata": {"annotations": {"rolled": "out"}}}}}
-    await look.admin.patch("statefulsets", "kube-etcd", edit, NAMESPACE)
-    await until(lambda: behind(look))
+    await harness.kube.patch("statefulsets", "kube-etcd", edit, NAMESPACE)
+    await until(lambda: behind(harness))
     yield
     back = [{"op": "remove", "path": "/spec/template/metadata/annotations"}]
-    await look.admin.patch("statefulsets", "kube-etcd", back, NAMESPACE)
-    await until(lambda: behind(look, no=True))
+    await harness.kube.patch("statefulsets", "kube-etcd", back, NAMESPACE)
+    await until(lambda: behind(harness, no=True))
 
 
 async def until(holds: Callable[[], Awaitable[bool]]) -> None:
@@ -209,9 +208,9 @@ async def until(holds: Callable[[], Awaitable[bool]]) -> None:
             await asyncio.sleep(0.05)
 
 
-async def behind(look: Looking, *, no: bool = False) -> bool:
-    status = (await look.admin.get("statefulsets", "kube-etcd", NAMESPACE))["status"]
-    pods = await look.admin.list("pods", NAMESPACE)
+async def behind(harness: ActivityHarness, *, no: bool = False) -> bool:
+    status = (await harness.kube.get("statefulsets", "kube-etcd", NAMESPACE))["status"]
+    pods = await harness.kube.list("pods", NAMESPACE)
     revisions = {
         pod["metadata"]["labels"]["controller-revision-hash"]
         for pod in pods
@@ -220,9 +219,9 @@ async def behind(look: Looking, *, no: bool = False) -> bool:
     return (revisions != {status["updateRevision"]}) is not no
 
 
-async def a_flag_that_an_edit_does_not_reach(look: Looking) -> None:
+async def a_flag_that_an_edit_does_not_reach(harness: ActivityHarness) -> None:
     """Nothing is edited where it would not be seen by etcd: the new member would start with `new`."""
-    found = await look.admin.get("statefulsets", "kube-etcd", NAMESPACE)
+    found = await harness.kube.get("statefulsets", "kube-etcd", NAMESPACE)
     args: list[str] = found["spec"]["template"]["spec"]["containers"][0]["args"]
     without = [word for word in args if "initial-cluster-state" not in word]
     twice = ["--initial-cluster-state=existing", *args]
@@ -233,10 +232,10 @@ async def a_flag_that_an_edit_does_not_reach(look: Looking) -> None:
         (twice, "in 2 places"),
     ):
         path = "/spec/template/spec/containers/0/args"
-        await look.admin.patch(
+        await harness.kube.patch(
             "statefulsets", "kube-etcd", [{"op": "replace", "path": path, "value": words}], NAMESPACE
         )
-        plan = await look.plan()
+        plan = await harness.plan()
         assert refused(plan) == {"flag --initial-cluster-state"}
         assert expected in said_of(plan, "flag --initial-cluster-state")[1]
         assert "OnDelete" in way_out(plan, "flag --initial-cluster-state")

@@ -38,8 +38,9 @@ from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import IDENTITY, Bench
-from tests.support.scene import NAMESPACE, REAL, as_asked, replaced, scene_of
+from tests.support.activity_harness import IDENTITY, ActivityHarness
+from tests.support.backends.lab import as_asked
+from tests.support.product import NAMESPACE, REAL, product_in_lab, replaced
 from tests.support.script import TARGET
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.needs("namespaces")]
@@ -56,7 +57,7 @@ class PreparedSnapshot:
 
     lab: LabClient
     cluster: KubernetesCluster
-    bench: Bench
+    harness: ActivityHarness
     utility_uid: str
 
     async def take(
@@ -70,8 +71,8 @@ class PreparedSnapshot:
         """One attempt of the step, on a worker that keeps snapshots in this directory."""
         environment = environment or ActivityEnvironment()
         environment.info = replace(environment.info, attempt=attempt, scheduled_time=datetime.now(UTC))
-        tools = replace(self.bench.tools, settings=Settings(snapshot_dir=directory))
-        given = self.bench.input(SnapshotInput, **({"utility_uid": self.utility_uid} | input))
+        tools = replace(self.harness.tools, settings=Settings(snapshot_dir=directory))
+        given = self.harness.input(SnapshotInput, **({"utility_uid": self.utility_uid} | input))
         taken: SnapshotTaken = await environment.run(SnapshotActivities(tools).take_snapshot, given)
         return taken
 
@@ -101,18 +102,18 @@ async def prepared_snapshot(options: LabOptions) -> AsyncIterator[PreparedSnapsh
         cluster = await connect(str(lab.kubeconfig), None)
         try:
             await lab.destroy(FAILED, "corrupt-wal")
-            bench = Bench(cluster, TARGET)
-            bench.tools = Toolbox(cluster, Settings(), IDENTITY, bench.runs)
+            harness = ActivityHarness(cluster, TARGET)
+            harness.tools = Toolbox(cluster, Settings(), IDENTITY, harness.runs)
             preflight_result = await ActivityEnvironment().run(
-                PreflightActivities(bench.tools).preflight, ReplacementRequest(user_cluster=NAMESPACE)
+                PreflightActivities(harness.tools).preflight, ReplacementRequest(user_cluster=NAMESPACE)
             )
             assert preflight_result.plan.target is not None, preflight_result.plan.refusals
-            bench.target = preflight_result.plan.target
-            await bench.claim()
-            ready = await bench.run(
-                UtilityPodActivities(bench.tools).create_utility_pod, bench.input(StepInput)
+            harness.target = preflight_result.plan.target
+            await harness.claim()
+            ready = await harness.run(
+                UtilityPodActivities(harness.tools).create_utility_pod, harness.input(StepInput)
             )
-            yield PreparedSnapshot(lab, cluster, bench, ready.uid)
+            yield PreparedSnapshot(lab, cluster, harness, ready.uid)
         finally:
             await cluster.close()
 
@@ -404,10 +405,10 @@ async def test_another_pod_under_the_name_is_left_alone(prepared: PreparedSnapsh
 async def test_a_replacement_keeps_a_snapshot_before_it_removes_anything(tmp_path: Path) -> None:
     directory = tmp_path / "snapshots"
     directory.mkdir()
-    async with scene_of(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(directory)) as scene:
-        await scene.destroy()
-        result = await scene.result(await scene.start(require_snapshot=True))
-        report = await scene.judgement()
+    async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(directory)) as product:
+        await product.destroy()
+        result = await product.result(await product.start(require_snapshot=True))
+        report = await product.judgement()
     replaced(result, report)
     names = [step.name for step in result.steps]
     assert names.index("take_snapshot") < names.index("remove_member")

@@ -12,7 +12,8 @@ from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.models.result import ReplacementResult
 from tests.support.api import Apis
-from tests.support.scene import NAMESPACE, WITHIN, as_asked, replaced, worker_of
+from tests.support.backends.lab import as_asked
+from tests.support.product import NAMESPACE, WITHIN, replaced, worker_of
 from tests.support.terminal import Terminal
 
 FAILED = {"berlin": "kube-etcd-1", "paris": "kube-etcd-2"}

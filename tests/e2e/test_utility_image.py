@@ -8,9 +8,9 @@ from replace_etcd.cluster import POD
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.preflight.pods import utility_image
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
+from tests.support.activity_harness import activities_in_lab
 from tests.support.other_objects import pod_on
-from tests.support.preflight_in_lab import looking
-from tests.support.scene import NAMESPACE
+from tests.support.product import NAMESPACE
 
 NOT_PULLED = "registry.example/etcd:missing"
 REFUSED = {
@@ -23,18 +23,18 @@ REFUSED = {
 @pytest.mark.needs("minutes")
 async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeypatch):
     options = LabOptions(shape="kcp")
-    async with looking(options) as look:
+    async with activities_in_lab(options) as harness:
 
         async def pods():
-            return {pod["metadata"]["name"] for pod in await look.cluster.find(POD, NAMESPACE)}
+            return {pod["metadata"]["name"] for pod in await harness.cluster.find(POD, NAMESPACE)}
 
         async def tried(image, **fields):
-            plan = await look.plan({"utility_image": image}, **fields)
+            plan = await harness.plan({"utility_image": image}, **fields)
             (check,) = [each for each in plan.checks if each.name == utility_image.NAME]
             assert (plan.target is None) == (check.verdict == "refuse")
             return check
 
-        await look.lab.destroy(facts_of(options).replicas(3)[1], "corrupt-wal")
+        await harness.lab.destroy(facts_of(options).replicas(3)[1], "corrupt-wal")
         before = await pods()
         for image, (evidence, way_out) in REFUSED.items():
             check = await tried(image)
@@ -44,9 +44,9 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
             assert await pods() == before
         assert "a start tries it" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
 
-        target = (await look.plan({"utility_image": NOT_PULLED}, dry_run=True)).target
+        target = (await harness.plan({"utility_image": NOT_PULLED}, dry_run=True)).target
         left_by_a_killed_worker = trial_pod.trial_pod(target, Settings())
-        await look.cluster.create(POD, left_by_a_killed_worker, NAMESPACE)
+        await harness.cluster.create(POD, left_by_a_killed_worker, NAMESPACE)
         assert (await tried(PUBLIC_UTILITY_IMAGE)).verdict == "ok"
         assert await pods() == before
 
@@ -55,6 +55,6 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
         assert (slow.verdict, await pods()) == ("warn", before)
 
         of_somebody_else = pod_on(target.node, "etcd-utility-trial")
-        await look.cluster.create(POD, of_somebody_else, NAMESPACE)
+        await harness.cluster.create(POD, of_somebody_else, NAMESPACE)
         assert "already exists" in (await tried(PUBLIC_UTILITY_IMAGE)).evidence
         assert await pods() == before | {"etcd-utility-trial"}

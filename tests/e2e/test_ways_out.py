@@ -12,17 +12,17 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.settings import Settings
+from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.meddling import into_the_drain, let_it_drain
 from tests.support.other_objects import named, pod_on
-from tests.support.preflight_in_lab import looking
+from tests.support.product import NAMESPACE, REAL, nothing_lost, product_in_lab, replaced
 from tests.support.records import record
-from tests.support.scene import NAMESPACE, REAL, nothing_lost, replaced, scene_of
 from tests.support.script import TARGET
 from tests.support.waiting import until
 from tests.support.way_out import carries_out, carry_out, check_of, paste
-from tests.support.way_out_table import HELD_BACK, ON_DELETE, Bench, Row, judged_bench, play
+from tests.support.way_out_table import HELD_BACK, ON_DELETE, Row, RowContext, judged_context, run_rows
 
 pytestmark = [pytest.mark.needs("kubectl", "namespaces"), pytest.mark.parametrize("kubernetes", [REAL])]
 
@@ -42,175 +42,181 @@ async def succeeds(command):
     return True
 
 
-async def change_member(bench, *words):
+async def change_member(context, *words):
     """Repeat `etcdctl member ...` until etcd accepts the change."""
     etcdctl = ["exec", "kube-etcd-0", "--", "etcdctl", *fixture.etcdctl_options(LabOptions(), "kube-etcd-0")]
-    await until(lambda: succeeds(bench.kubectl(*etcdctl, "member", *words)))
+    await until(lambda: succeeds(context.kubectl(*etcdctl, "member", *words)))
 
 
-async def member_named(bench, name):
-    return next(member for member in await bench.lab.members() if member.name == name)
+async def member_named(context, name):
+    return next(member for member in await context.lab.members() if member.name == name)
 
 
-async def learner_without_a_pod(bench):
+async def learner_without_a_pod(context):
     """etcd adds a member only while every member answers, so this is the first row."""
     await change_member(
-        bench, "add", "kube-etcd-3", "--learner", f"--peer-urls={PEER_URL.format('kube-etcd-3')}"
+        context, "add", "kube-etcd-3", "--learner", f"--peer-urls={PEER_URL.format('kube-etcd-3')}"
     )
 
 
-async def as_it_is(bench):
+async def as_it_is(context):
     """The lab is in this situation from its start."""
 
 
-async def flag_and_variable(bench):
-    await bench.edit(env=[{"name": STATE, "value": "existing"}])
+async def flag_and_variable(context):
+    await context.edit(env=[{"name": STATE, "value": "existing"}])
 
 
-async def flag_and_config_map(bench):
-    await bench.create("configmaps", named("settings") | {"data": {STATE: "existing"}})
-    await bench.edit(envFrom=[{"configMapRef": {"name": "settings"}}])
+async def flag_and_config_map(context):
+    await context.create("configmaps", named("settings") | {"data": {STATE: "existing"}})
+    await context.edit(envFrom=[{"configMapRef": {"name": "settings"}}])
 
 
-async def variables_of_a_secret(bench):
-    await bench.create("secrets", named("settings"))
-    await bench.edit(envFrom=[{"secretRef": {"name": "settings"}}])
+async def variables_of_a_secret(context):
+    await context.create("secrets", named("settings"))
+    await context.edit(envFrom=[{"secretRef": {"name": "settings"}}])
 
 
-async def force_new_cluster(bench):
-    await bench.edit(command=["etcd", "--force-new-cluster"])
+async def force_new_cluster(context):
+    await context.edit(command=["etcd", "--force-new-cluster"])
 
 
-async def init_container_rejoins(bench):
-    await bench.edit({"initContainers": [{"name": "rejoin", "image": "x", "command": ["sh", "-c", REJOIN]}]})
+async def init_container_rejoins(context):
+    await context.edit(
+        {"initContainers": [{"name": "rejoin", "image": "x", "command": ["sh", "-c", REJOIN]}]}
+    )
 
 
-async def no_flag(bench):
-    await bench.edit(args=[word for word in await bench.arguments() if "cluster-state" not in word])
+async def no_flag(context):
+    await context.edit(args=[word for word in await context.arguments() if "cluster-state" not in word])
 
 
-async def flag_twice(bench):
-    await bench.edit(args=[*await bench.arguments(), "--initial-cluster-state=existing"])
+async def flag_twice(context):
+    await context.edit(args=[*await context.arguments(), "--initial-cluster-state=existing"])
 
 
-async def initial_cluster_lacks_a_member(bench):
-    words = await bench.arguments()
-    await bench.edit(args=[w.rpartition(",")[0] if w.startswith("--initial-cluster=") else w for w in words])
+async def initial_cluster_lacks_a_member(context):
+    words = await context.arguments()
+    await context.edit(
+        args=[w.rpartition(",")[0] if w.startswith("--initial-cluster=") else w for w in words]
+    )
 
 
-async def impatient_probe(bench):
-    await bench.edit(livenessProbe={"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1})
+async def impatient_probe(context):
+    await context.edit(livenessProbe={"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1})
 
 
-async def hook_removes_the_member(bench):
+async def hook_removes_the_member(context):
     """The survivors have the script on their volumes, as they would in their image."""
     script = f"{DATA_DIRECTORY}/prestop.sh"
     for survivor in ("kube-etcd-0", "kube-etcd-1"):
-        await bench.kubectl("exec", survivor, "--", "sh", "-c", f"echo 'etcdctl member remove $ID' >{script}")
-    await bench.edit(lifecycle={"preStop": {"exec": {"command": [script]}}})
+        await context.kubectl(
+            "exec", survivor, "--", "sh", "-c", f"echo 'etcdctl member remove $ID' >{script}"
+        )
+    await context.edit(lifecycle={"preStop": {"exec": {"command": [script]}}})
 
 
-async def service_names_ready_pods(bench):
-    await bench.admin.patch("services", "kube-etcd", {"spec": {"publishNotReadyAddresses": None}}, NAMESPACE)
-    bench.without_rights_on("services")
+async def service_names_ready_pods(context):
+    await context.kube.patch("services", "kube-etcd", {"spec": {"publishNotReadyAddresses": None}}, NAMESPACE)
+    context.without_rights_on("services")
 
 
-async def controller_applies_the_strategy(bench):
-    strategy = (await bench.stateful_set())["spec"]["updateStrategy"]
+async def controller_applies_the_strategy(context):
+    strategy = (await context.stateful_set())["spec"]["updateStrategy"]
     applied = {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
         **named("kube-etcd"),
         "spec": {"updateStrategy": strategy},
     }
-    await bench.kubectl(
+    await context.kubectl(
         "apply", "--server-side", "--field-manager=argocd-controller", "-f-", feed=json.dumps(applied)
     )
 
 
-async def pod_is_not_admitted(bench):
-    await deny(bench.admin, "tonight", "CREATE", "pods", message="no new pods tonight")
+async def pod_is_not_admitted(context):
+    await deny(context.kube, "tonight", "CREATE", "pods", message="no new pods tonight")
 
     async def is_denied():
-        return not await succeeds(bench.kubectl("run", "trial", "--image=x", "--dry-run=server"))
+        return not await succeeds(context.kubectl("run", "trial", "--image=x", "--dry-run=server"))
 
     await until(is_denied)
-    await bench.kubectl("delete", "pod", bench.failed)
+    await context.kubectl("delete", "pod", context.failed)
 
 
-async def admit_pods(bench):
-    await admit_again(bench.admin, "tonight")
-    await until(lambda: succeeds(bench.kubectl("run", "trial", "--image=x", "--dry-run=server")))
+async def admit_pods(context):
+    await admit_again(context.kube, "tonight")
+    await until(lambda: succeeds(context.kubectl("run", "trial", "--image=x", "--dry-run=server")))
 
 
-async def scaled_to_two(bench):
-    await bench.kubectl("scale", "statefulset/kube-etcd", "--replicas=2")
-    await bench.kubectl("wait", "--for=delete", f"pod/{bench.failed}", "--timeout=60s")
+async def scaled_to_two(context):
+    await context.kubectl("scale", "statefulset/kube-etcd", "--replicas=2")
+    await context.kubectl("wait", "--for=delete", f"pod/{context.failed}", "--timeout=60s")
 
 
-async def fleet_is_stopped(bench):
-    await bench.create("configmaps", named("replace-etcd-stop"), "kube-system")
+async def fleet_is_stopped(context):
+    await context.create("configmaps", named("replace-etcd-stop"), "kube-system")
 
 
-async def record_is_taken_by_hand(bench):
+async def record_is_taken_by_hand(context):
     ended = record(Phase.PROTECTING, target=None, backup=None, outcome=Outcome.INTERRUPTED)
-    await bench.create(
+    await context.create(
         "configmaps", named(RECORD) | {"data": ended.to_data() | {"taken-over-by-hand": "ann"}}
     )
 
 
-async def record_of_a_deleted_etcd(bench):
+async def record_of_a_deleted_etcd(context):
     target = TARGET.model_copy(update={"replica": "gone-1"})
-    await bench.create(
+    await context.create(
         "configmaps", named(RECORD) | {"data": record(target=target, outcome=Outcome.INTERRUPTED).to_data()}
     )
 
 
-async def template_that_no_pod_has(bench):
+async def template_that_no_pod_has(context):
     """The previous revision is the failed pod's, and not the survivors'."""
-    await bench.edit(env=[{"name": "TRIED", "value": "first"}])
-    await bench.recreate_failed_pod()
-    await bench.edit(env=[{"name": "TRIED", "value": "second"}])
+    await context.edit(env=[{"name": "TRIED", "value": "first"}])
+    await context.recreate_failed_pod()
+    await context.edit(env=[{"name": "TRIED", "value": "second"}])
 
 
-async def unknown_option(bench):
-    await bench.edit(args=[*await bench.arguments(), "--no-such-option"])
-    await bench.recreate_failed_pod()
+async def unknown_option(context):
+    await context.edit(args=[*await context.arguments(), "--no-such-option"])
+    await context.recreate_failed_pod()
 
 
-async def node_is_cordoned(bench):
-    await bench.kubectl("cordon", node_of(bench.failed))
+async def node_is_cordoned(context):
+    await context.kubectl("cordon", node_of(context.failed))
 
 
-async def node_is_tainted(bench):
-    await bench.kubectl("taint", "node", node_of(bench.failed), "maintenance=true:NoSchedule")
+async def node_is_tainted(context):
+    await context.kubectl("taint", "node", node_of(context.failed), "maintenance=true:NoSchedule")
 
 
-async def pod_has_a_finalizer(bench):
-    await bench.admin.patch(
-        "pods", bench.failed, {"metadata": {"finalizers": ["example.com/backup"]}}, NAMESPACE
+async def pod_has_a_finalizer(context):
+    await context.kube.patch(
+        "pods", context.failed, {"metadata": {"finalizers": ["example.com/backup"]}}, NAMESPACE
     )
 
 
-async def scheduling_gate(bench):
-    await bench.edit({"schedulingGates": [{"name": "example.com/queue"}]})
+async def scheduling_gate(context):
+    await context.edit({"schedulingGates": [{"name": "example.com/queue"}]})
 
 
-async def another_pod_on_the_volume(bench):
-    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_of(bench.failed)}}]
-    await bench.create(
-        "pods", pod_on(node_of(bench.failed), "backup", volumes=volumes, terminationGracePeriodSeconds=1)
+async def another_pod_on_the_volume(context):
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_of(context.failed)}}]
+    await context.create(
+        "pods", pod_on(node_of(context.failed), "backup", volumes=volumes, terminationGracePeriodSeconds=1)
     )
 
 
-async def name_of_the_utility_pod_is_taken(bench):
+async def name_of_the_utility_pod_is_taken(context):
     name = f"{Settings().utility_name_prefix}-2"
-    await bench.create("pods", pod_on(node_of(bench.failed), name, terminationGracePeriodSeconds=1))
+    await context.create("pods", pod_on(node_of(context.failed), name, terminationGracePeriodSeconds=1))
 
 
-async def claim_is_being_deleted(bench):
+async def claim_is_being_deleted(context):
     """The way out removes the member, so this is the last row."""
-    await bench.kubectl("delete", "pvc", claim_of(bench.failed), "--wait=false")
+    await context.kubectl("delete", "pvc", claim_of(context.failed), "--wait=false")
 
 
 QUICK = [
@@ -288,35 +294,35 @@ SLOW = [
 async def test_each_way_out_lets_the_plan_get_further(tmp_path, kubernetes, rows):
     """The last pod fails, so that scaling down stops no survivor."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
-    async with judged_bench(options, "kube-etcd-2", tmp_path) as bench:
-        await play(bench, rows)
+    async with judged_context(options, "kube-etcd-2", tmp_path) as context:
+        await run_rows(context, rows)
 
 
-async def change_options(bench, **data):
-    before = (await bench.admin.get("configmaps", OPTIONS, NAMESPACE))["data"]
-    await bench.admin.patch("configmaps", OPTIONS, {"data": data}, NAMESPACE)
+async def change_options(context, **data):
+    before = (await context.kube.get("configmaps", OPTIONS, NAMESPACE))["data"]
+    await context.kube.patch("configmaps", OPTIONS, {"data": data}, NAMESPACE)
     restored = {"data": {key: before.get(key) for key in data}}
-    bench.undo.push_async_callback(bench.admin.patch, "configmaps", OPTIONS, restored, NAMESPACE)
+    context.undo.push_async_callback(context.kube.patch, "configmaps", OPTIONS, restored, NAMESPACE)
 
 
-async def flag_for_a_variable_in_use(bench):
-    await bench.edit(args=["--data-dir=/var/lib/etcd"])
+async def flag_for_a_variable_in_use(context):
+    await context.edit(args=["--data-dir=/var/lib/etcd"])
 
 
-async def config_map_forces_a_new_cluster(bench):
-    await change_options(bench, ETCD_FORCE_NEW_CLUSTER="true")
+async def config_map_forces_a_new_cluster(context):
+    await change_options(context, ETCD_FORCE_NEW_CLUSTER="true")
 
 
-async def config_map_has_no_state(bench):
-    await change_options(bench, **{STATE: "unheard-of"})
+async def config_map_has_no_state(context):
+    await change_options(context, **{STATE: "unheard-of"})
 
 
-async def config_map_lacks_a_member(bench):
-    await change_options(bench, ETCD_INITIAL_CLUSTER="kube-etcd-0=https://kube-etcd-0.kube-etcd:2380")
+async def config_map_lacks_a_member(context):
+    await change_options(context, ETCD_INITIAL_CLUSTER="kube-etcd-0=https://kube-etcd-0.kube-etcd:2380")
 
 
-async def name_of_the_copy_is_taken(bench):
-    await bench.create("configmaps", named(f"{RECORD}-options"))
+async def name_of_the_copy_is_taken(context):
+    await context.create("configmaps", named(f"{RECORD}-options"))
 
 
 WITH_A_CONFIG_MAP = [
@@ -340,15 +346,15 @@ WITH_A_CONFIG_MAP = [
 @pytest.mark.needs("time")
 async def test_each_way_out_for_options_in_a_config_map(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("options-in-config-map",))
-    async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
-        await play(bench, WITH_A_CONFIG_MAP)
+    async with judged_context(options, "kube-etcd-1", tmp_path) as context:
+        await run_rows(context, WITH_A_CONFIG_MAP)
 
 
 @pytest.mark.needs("time")
 async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, shapes=("network-disks",), spare_nodes=1)
-    async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
-        await play(bench, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
+    async with judged_context(options, "kube-etcd-1", tmp_path) as context:
+        await run_rows(context, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
 
 
 @pytest.mark.needs("time")
@@ -356,20 +362,23 @@ async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kuberne
 async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, kubernetes):
     """The template names no peer URL, and those of the survivors follow no common pattern."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
-    async with judged_bench(options, "kube-etcd-2", tmp_path) as bench:
-        survivor, failed = await member_named(bench, "kube-etcd-1"), await member_named(bench, bench.failed)
+    async with judged_context(options, "kube-etcd-2", tmp_path) as context:
+        survivor, failed = (
+            await member_named(context, "kube-etcd-1"),
+            await member_named(context, context.failed),
+        )
         urls = f"{PEER_URL.format(survivor.name)},https://{survivor.name}.kube-etcd:2390"
-        await change_member(bench, "update", survivor.id, f"--peer-urls={urls}")
-        await bench.damage()
-        await change_member(bench, "remove", failed.id)
+        await change_member(context, "update", survivor.id, f"--peer-urls={urls}")
+        await context.damage()
+        await change_member(context, "remove", failed.id)
         naming = ("--initial-cluster=", "--initial-advertise-peer-urls=")
-        await bench.edit(args=[word for word in await bench.arguments() if not word.startswith(naming)])
-        await bench.settled()
-        (command,) = check_of(await bench.look.plan(), "peer URL").commands
+        await context.edit(args=[word for word in await context.arguments() if not word.startswith(naming)])
+        await context.settled()
+        (command,) = check_of(await context.harness.plan(), "peer URL").commands
         filled = command.replace("=URL", f"={PEER_URL.format(failed.name)}")
         # etcd adds no member until its peers have been connected for five seconds.
-        await until(lambda: succeeds(paste([filled], bench.lab.kubeconfig, tmp_path)))
-        assert check_of(await bench.look.plan(), "exactly one failed member").verdict is Verdict.OK
+        await until(lambda: succeeds(paste([filled], context.lab.kubeconfig, tmp_path)))
+        assert check_of(await context.harness.plan(), "exactly one failed member").verdict is Verdict.OK
 
 
 @pytest.mark.needs("time")
@@ -377,56 +386,56 @@ async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, 
 async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path, kubernetes):
     """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", members=5)
-    async with looking(options) as look:
-        bench = Bench(look, "kube-etcd-4", tmp_path)
-        await look.lab.start_traffic()
-        earlier = await member_named(bench, "kube-etcd-3")
-        await bench.lab.destroy(earlier.name, "corrupt-wal")
-        await change_member(bench, "remove", earlier.id)
+    async with activities_in_lab(options) as harness:
+        context = RowContext(harness, "kube-etcd-4", tmp_path)
+        await harness.lab.start_traffic()
+        earlier = await member_named(context, "kube-etcd-3")
+        await context.lab.destroy(earlier.name, "corrupt-wal")
+        await change_member(context, "remove", earlier.id)
         await change_member(
-            bench, "add", earlier.name, "--learner", f"--peer-urls={PEER_URL.format(earlier.name)}"
+            context, "add", earlier.name, "--learner", f"--peer-urls={PEER_URL.format(earlier.name)}"
         )
-        await bench.set_strategy(ON_DELETE)
-        await bench.edit(
-            args=[word.replace("state=new", "state=existing") for word in await bench.arguments()]
+        await context.set_strategy(ON_DELETE)
+        await context.edit(
+            args=[word.replace("state=new", "state=existing") for word in await context.arguments()]
         )
-        await bench.settled()
-        await bench.kubectl("delete", "pod", earlier.name)
-        await bench.pod_has_crashed(earlier.name)
-        await bench.lab.destroy(earlier.name, "wipe")
+        await context.settled()
+        await context.kubectl("delete", "pod", earlier.name)
+        await context.pod_has_crashed(earlier.name)
+        await context.lab.destroy(earlier.name, "wipe")
 
         async def has_started():
-            return any(each.learner and each.name for each in await bench.lab.members())
+            return any(each.learner and each.name for each in await context.lab.members())
 
         await until(has_started)
-        await bench.damage()
-        await carry_out(await bench.look.plan(), "no learner", bench.lab.kubeconfig, tmp_path)
-        await bench.pod_has_crashed(earlier.name)
-        assert check_of(await bench.look.plan(), "no learner").verdict is Verdict.OK
-        await look.lab.stop_traffic()
-        judgement = (await look.lab.report()).judgement
+        await context.damage()
+        await carry_out(await context.harness.plan(), "no learner", context.lab.kubeconfig, tmp_path)
+        await context.pod_has_crashed(earlier.name)
+        assert check_of(await context.harness.plan(), "no learner").verdict is Verdict.OK
+        await harness.lab.stop_traffic()
+        judgement = (await harness.lab.report()).judgement
     assert (judgement.lost_writes, judgement.restarted) == (0, [earlier.name])
 
 
 @pytest.mark.needs("time")
 @carries_out("preflight.stateful_set.image_scripts._set")
 async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
-    async with looking(LabOptions(kubernetes=kubernetes, shape="bitnami")) as look:
-        kubectl = Kubectl(look.lab.kubeconfig, NAMESPACE, tmp_path)
+    async with activities_in_lab(LabOptions(kubernetes=kubernetes, shape="bitnami")) as harness:
+        kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, tmp_path)
         held_back = json.dumps({"spec": {"updateStrategy": HELD_BACK}})
         await kubectl("patch", "statefulset/etcd", "--patch", held_back)
         await kubectl("set", "env", "statefulset/etcd", "ETCD_START_FROM_SNAPSHOT=yes")
-        await look.lab.start_traffic()
-        await look.lab.destroy("etcd-1", "hang")
-        await carry_out(await look.plan(), "scripts of the image", look.lab.kubeconfig, tmp_path)
+        await harness.lab.start_traffic()
+        await harness.lab.destroy("etcd-1", "hang")
+        await carry_out(await harness.plan(), "scripts of the image", harness.lab.kubeconfig, tmp_path)
 
         async def is_accepted():
-            return (await look.plan()).target is not None
+            return (await harness.plan()).target is not None
 
         await until(is_accepted)
         assert (await kubectl.get("statefulset", "etcd"))["spec"]["updateStrategy"] == ON_DELETE
-        await look.lab.stop_traffic()
-        nothing_lost(await look.lab.report())
+        await harness.lab.stop_traffic()
+        nothing_lost(await harness.lab.report())
 
 
 @pytest.mark.needs("time")
@@ -436,46 +445,46 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
 async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, kubernetes):
     """The controller is stopped at the moment before it would delete kube-etcd-2."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
-    async with judged_bench(options, "kube-etcd-1", tmp_path) as bench:
-        kubeconfig = bench.lab.kubeconfig
-        await bench.damage()
-        await bench.edit({"terminationGracePeriodSeconds": 7})
-        await bench.settled()
-        await bench.lab.control_plane("kill", "kube-controller-manager")
-        await bench.set_strategy({"type": "RollingUpdate"})
-        await carry_out(await bench.look.plan(), "no rollout", kubeconfig, tmp_path)
-        await bench.lab.control_plane("start", "kube-controller-manager")
-        await bench.settled()
-        assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
+    async with judged_context(options, "kube-etcd-1", tmp_path) as context:
+        kubeconfig = context.lab.kubeconfig
+        await context.damage()
+        await context.edit({"terminationGracePeriodSeconds": 7})
+        await context.settled()
+        await context.lab.control_plane("kill", "kube-controller-manager")
+        await context.set_strategy({"type": "RollingUpdate"})
+        await carry_out(await context.harness.plan(), "no rollout", kubeconfig, tmp_path)
+        await context.lab.control_plane("start", "kube-controller-manager")
+        await context.settled()
+        assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
 
-        target = (await bench.look.target()).model_copy(update={"service_to_widen": "kube-etcd"})
+        target = (await context.harness.planned_target()).model_copy(update={"service_to_widen": "kube-etcd"})
         await paste([widen_by_kubectl(target), *way_to_restore(target).commands], kubeconfig, tmp_path)
         assert (
             "publishNotReadyAddresses"
-            not in (await bench.admin.get("services", "kube-etcd", NAMESPACE))["spec"]
+            not in (await context.kube.get("services", "kube-etcd", NAMESPACE))["spec"]
         )
-        await bench.look.target()
+        await context.harness.planned_target()
 
 
 @pytest.mark.needs("time")
 @carries_out("preflight.members.resume._wait_or_cancel", "preflight.objects._finish_first")
 async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
-    async with scene_of(LabOptions(kubernetes=kubernetes), tmp_path) as scene:
-        kubeconfig, address = scene.lab.kubeconfig, scene.client.service_client.config.target_host
+    async with product_in_lab(LabOptions(kubernetes=kubernetes), tmp_path) as product:
+        kubeconfig, address = product.lab.kubeconfig, product.client.service_client.config.target_host
         kubectl = Kubectl(kubeconfig, NAMESPACE, tmp_path)
 
         async def plan_of_another_run(**fields):
-            handle = await scene.client.start_workflow(
+            handle = await product.client.start_workflow(
                 "ReplaceEtcdReplica",
                 {"user_cluster": NAMESPACE, **fields},
                 id="another",
                 task_queue="replace-etcd",
                 result_type=ReplacementResult,
             )
-            return (await scene.result(handle)).plan
+            return (await product.result(handle)).plan
 
-        await scene.destroy()
-        first = await into_the_drain(scene)
+        await product.destroy()
+        first = await into_the_drain(product)
         plan = await plan_of_another_run()
         await carry_out(plan, "no other replacement", kubeconfig, tmp_path, TEMPORAL_ADDRESS=address)
 
@@ -483,7 +492,7 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
             return (await first.describe()).status.name == "CANCELED"
 
         await until(is_cancelled, 240)
-        await let_it_drain(scene)
+        await let_it_drain(product)
         target = (await plan_of_another_run(dry_run=True)).target
         assert target is not None
 
@@ -502,5 +511,7 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
             await kubectl("create", "-f-", feed=json.dumps(body))
         plan = await plan_of_another_run(stateful_set="other")
         await carry_out(plan, "StatefulSet", kubeconfig, tmp_path, TEMPORAL_ADDRESS=address)
-        handle = scene.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult)
-        replaced(await scene.result(handle), await scene.judgement())
+        handle = product.client.get_workflow_handle(
+            f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult
+        )
+        replaced(await product.result(handle), await product.judgement())

@@ -17,14 +17,14 @@ from replace_etcd.temporal import replacements
 from tests.support.another_user_cluster import AnotherUserCluster
 from tests.support.deleted_node import delete_node, delete_pods
 from tests.support.holds import waiting
-from tests.support.scene import NAMESPACE, WITHIN, Scene, as_before, replaced, scene_of
+from tests.support.product import NAMESPACE, WITHIN, ProductHarness, as_before, product_in_lab, replaced
 
 NODE = "node-2"
 ON_THE_NETWORK = LabOptions(shapes=("network-disks", "soft-anti-affinity"))
 
 
-async def start(scene: Scene, **fields: Any) -> WorkflowHandle[Any, FailedReplicasResult]:
-    return await scene.client.start_workflow(
+async def start(product: ProductHarness, **fields: Any) -> WorkflowHandle[Any, FailedReplicasResult]:
+    return await product.client.start_workflow(
         "ReplaceFailedReplicas",
         fields,
         id="replace-failed-etcd.all",
@@ -33,31 +33,31 @@ async def start(scene: Scene, **fields: Any) -> WorkflowHandle[Any, FailedReplic
     )
 
 
-async def survey(scene: Scene, **fields: Any) -> Survey:
+async def survey(product: ProductHarness, **fields: Any) -> Survey:
     """What `replace-etcd survey` prints."""
-    found: Survey = await scene.client.execute_workflow(
+    found: Survey = await product.client.execute_workflow(
         WORKFLOW_TYPE, fields, id="survey-etcd.a-test", task_queue="replace-etcd", result_type=Survey
     )
     return found
 
 
-async def lose(scene: Scene, node: str) -> None:
+async def lose(product: ProductHarness, node: str) -> None:
     """As people practise it."""
     async with asyncio.timeout(WITHIN):
-        assert await break_lab(scene.lab.layout.directory, None, node, "corrupt-wal") == Exit.OK
+        assert await break_lab(product.lab.layout.directory, None, node, "corrupt-wal") == Exit.OK
 
 
 @pytest.mark.needs("time")
 async def test_what_has_failed_is_found_and_replaced(tmp_path: Path) -> None:
-    async with scene_of(LabOptions(), tmp_path) as scene:
-        failed = await scene.destroy()
-        run = await start(scene)
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        failed = await product.destroy()
+        run = await start(product)
         await waiting(run)
         await run.execute_update("approve", {"approver": "ann"})
         (one,) = (await run.result()).replicas
-        child = replacements.handle(scene.client, one.workflow_id, one.run_id)
-        result = await scene.result(child)
-        report = await scene.judgement()
+        child = replacements.handle(product.client, one.workflow_id, one.run_id)
+        result = await product.result(child)
+        report = await product.judgement()
     assert (one.user_cluster, one.replica, one.state) == (NAMESPACE, failed, "replaced")
     replaced(result, report)
 
@@ -67,16 +67,16 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
     tmp_path: Path,
 ) -> None:
     """Its volume is on the network, so that its data is there, too."""
-    async with scene_of(ON_THE_NETWORK, tmp_path) as scene:
-        await scene.lab.start_traffic()
-        await lose(scene, NODE)
-        run = await start(scene, node=NODE)
+    async with product_in_lab(ON_THE_NETWORK, tmp_path) as product:
+        await product.lab.start_traffic()
+        await lose(product, NODE)
+        run = await start(product, node=NODE)
         assert "confirm_node_down" in (await waiting(run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
         await run.execute_update("approve", {"approver": "ann"})
         (one,) = (await run.result()).replicas
-        pod = await scene.cluster.get(POD, one.replica, NAMESPACE)
-        report = await scene.judgement()
+        pod = await product.cluster.get(POD, one.replica, NAMESPACE)
+        report = await product.judgement()
     assert (one.node, one.state) == (NODE, "recovered")
     assert pod is not None
     assert pod["spec"]["nodeName"] != NODE
@@ -87,16 +87,16 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
 @pytest.mark.needs("time")
 async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(tmp_path: Path) -> None:
     """Its replica, whose disk was there, starts elsewhere on a new one."""
-    async with scene_of(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as scene:
-        await scene.lab.start_traffic()
-        await lose(scene, NODE)
-        run = await start(scene, node=NODE, new_volume=True)
+    async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
+        await product.lab.start_traffic()
+        await lose(product, NODE)
+        run = await start(product, node=NODE, new_volume=True)
         await waiting(run)
-        await delete_node(scene.cluster, NODE)
+        await delete_node(product.cluster, NODE)
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
         await run.execute_update("approve", {"approver": "ann"})
         (one,) = (await run.result()).replicas
-        report = await scene.judgement()
+        report = await product.judgement()
     assert (one.node, one.state) == (NODE, "replaced"), one.reason
     assert report.judgement.lost_writes == 0
     as_before(report)
@@ -116,23 +116,23 @@ async def test_what_was_on_a_lost_node_is_found_by_its_volume(
     tmp_path: Path, where: dict[str, str], deleted: str
 ) -> None:
     """Nobody has looked before its pods were deleted; whoever does not ask for a new volume is told to."""
-    async with scene_of(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as scene:
-        await scene.lab.start_traffic()
+    async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
+        await product.lab.start_traffic()
         if deleted == "node":
-            await scene.lab.power_off(NODE)
-            await delete_node(scene.cluster, NODE)
+            await product.lab.power_off(NODE)
+            await delete_node(product.cluster, NODE)
         else:
-            await lose(scene, NODE)
-            await delete_pods(scene.cluster, NODE)
-        found = await survey(scene, **where)
+            await lose(product, NODE)
+            await delete_pods(product.cluster, NODE)
+        found = await survey(product, **where)
         with pytest.raises(WorkflowFailureError) as refused:
-            await (await start(scene, **where)).result()
-        run = await start(scene, **where, new_volume=True)
+            await (await start(product, **where)).result()
+        run = await start(product, **where, new_volume=True)
         assert "confirm_node_down" in (await waiting(run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
         await run.execute_update("approve", {"approver": "ann"})
         (one,) = (await run.result()).replicas
-        report = await scene.judgement()
+        report = await product.judgement()
     ((lost,),) = [etcd.not_healthy for etcd in found.etcds]
     assert (lost.pod, lost.node) == ("kube-etcd-1", NODE)
     assert "start again with --new-volume" in str(refused.value.cause)
@@ -146,21 +146,21 @@ async def test_after_a_dead_node_all_user_clusters_are_back_but_the_one_that_is_
     tmp_path: Path,
 ) -> None:
     """One confirmation and one approval; meanwhile the worker is killed, too."""
-    async with scene_of(ON_THE_NETWORK, tmp_path) as scene:
-        others = [AnotherUserCluster(scene.cluster, f"user-cluster-{number}") for number in (2, 3, 4)]
+    async with product_in_lab(ON_THE_NETWORK, tmp_path) as product:
+        others = [AnotherUserCluster(product.cluster, f"user-cluster-{number}") for number in (2, 3, 4)]
         for other in others:
             await other.set_up()
         *moving, without_quorum = others
         on_other_nodes = [pod for pod, node in (await without_quorum.places()).items() if node != NODE]
         await without_quorum.destroy(on_other_nodes[0])
-        await scene.lab.start_traffic()
-        await lose(scene, NODE)
-        run = await start(scene, node=NODE)
+        await product.lab.start_traffic()
+        await lose(product, NODE)
+        run = await start(product, node=NODE)
         await waiting(run)
         await run.execute_update("approve", {"approver": "ann"})
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
-        await scene.worker.kill()
-        await scene.worker.start()
+        await product.worker.kill()
+        await product.worker.start()
         with pytest.raises(WorkflowFailureError) as caught:
             await run.result()
         result = FailedReplicasResult.model_validate(caught.value.cause.details[0])  # type: ignore[attr-defined]
@@ -170,4 +170,4 @@ async def test_after_a_dead_node_all_user_clusters_are_back_but_the_one_that_is_
         for other in moving:
             assert await other.serves()
             assert NODE not in (await other.places()).values()
-        assert (await scene.judgement()).judgement.lost_writes == 0
+        assert (await product.judgement()).judgement.lost_writes == 0

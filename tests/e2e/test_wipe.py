@@ -22,8 +22,9 @@ from replace_etcd.kubernetes.pods.wipe import WIPE
 from replace_etcd.models.steps import StepInput, UtilityPodInput
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.support.activity_bench import Bench
-from tests.support.scene import NAMESPACE, as_asked
+from tests.support.activity_harness import ActivityHarness
+from tests.support.backends.lab import as_asked
+from tests.support.product import NAMESPACE
 from tests.support.script import TARGET
 
 LAB_TARGET = TARGET.model_copy(update={"certificates_secret": "kube-etcd-certs-7b9c5d"})
@@ -33,15 +34,15 @@ TOOLS_WITHOUT_FLOCK = "for t in sh mv rm find stat mkdir; do ln -sf $(command -v
 class Beside:
     """A utility Pod beside a member that runs, on the same volume."""
 
-    def __init__(self, bench: Bench, uid: str, inode: str) -> None:
-        self.bench = bench
+    def __init__(self, harness: ActivityHarness, uid: str, inode: str) -> None:
+        self.harness = harness
         self.uid = uid
         self.inode = inode
 
     async def shell(self, script: str, *arguments: str) -> CommandResult:
         """Run a script in the utility Pod."""
         command = ["/bin/sh", "-c", script, "sh", *arguments]
-        return await self.bench.cluster.execute(NAMESPACE, "etcd-utility-1", CONTAINER, command, seconds=30)
+        return await self.harness.cluster.execute(NAMESPACE, "etcd-utility-1", CONTAINER, command, seconds=30)
 
     async def wipe(
         self,
@@ -53,13 +54,18 @@ class Beside:
         log: str = "",
     ) -> int:
         """The wipe's own exit code."""
-        arguments = (path, uid or self.uid, run or self.bench.run_id, self.inode if inode is None else inode)
+        arguments = (
+            path,
+            uid or self.uid,
+            run or self.harness.run_id,
+            self.inode if inode is None else inode,
+        )
         return (await self.shell(WIPE, *arguments, uuid.uuid4().hex, log)).exit_code
 
     async def wipe_without_flock(self, inode: str) -> int:
         """As in an image that has no flock."""
         await self.shell(TOOLS_WITHOUT_FLOCK)
-        arguments = ("/var/lib/etcd", self.uid, self.bench.run_id, inode, uuid.uuid4().hex)
+        arguments = ("/var/lib/etcd", self.uid, self.harness.run_id, inode, uuid.uuid4().hex)
         return (await self.shell(f"PATH=/tmp; {WIPE}", *arguments)).exit_code
 
     async def files(self) -> str:
@@ -82,11 +88,13 @@ async def cluster(lab_options: LabOptions) -> AsyncIterator[AdminCluster]:
 
 async def beside(cluster: AdminCluster) -> Beside:
     """Put a utility Pod beside kube-etcd-1, which runs."""
-    bench = Bench(cluster, LAB_TARGET)
-    bench.tools = Toolbox(cluster, Settings(), TemporalIdentity("temporal-1", "default"), bench.runs)
-    await bench.claim()
-    ready = await bench.run(UtilityPodActivities(bench.tools).create_utility_pod, bench.input(StepInput))
-    return Beside(bench, ready.uid, ready.member_inode)
+    harness = ActivityHarness(cluster, LAB_TARGET)
+    harness.tools = Toolbox(cluster, Settings(), TemporalIdentity("temporal-1", "default"), harness.runs)
+    await harness.claim()
+    ready = await harness.run(
+        UtilityPodActivities(harness.tools).create_utility_pod, harness.input(StepInput)
+    )
+    return Beside(harness, ready.uid, ready.member_inode)
 
 
 async def test_the_wipe_refuses_itself_wherever_it_could_harm(cluster: AdminCluster, tmp_path: Path) -> None:
@@ -109,8 +117,8 @@ async def test_the_wipe_refuses_itself_wherever_it_could_harm(cluster: AdminClus
     assert await pod.wipe(path="/var/lib/etcd/c/b") == 24
     assert "member" in await pod.files()
 
-    activities = DataDirectoryActivities(pod.bench.tools)
-    input = pod.bench.input(UtilityPodInput, utility_uid=pod.uid, member_inode=pod.inode)
+    activities = DataDirectoryActivities(pod.harness.tools)
+    input = pod.harness.input(UtilityPodInput, utility_uid=pod.uid, member_inode=pod.inode)
     with pytest.raises(PreconditionFailed, match="is still listed with this name"):
-        await pod.bench.run(activities.clean_data_directory, input)
+        await pod.harness.run(activities.clean_data_directory, input)
     assert "member" in await pod.files()

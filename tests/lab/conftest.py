@@ -6,9 +6,9 @@ import pytest
 
 from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
-from tests.support.lab.control_plane import COMPARED, client, kubelet, pki, run_control_plane, world
+from tests.support.lab.control_plane import COMPARED, client, kubelet, pki, run_control_plane, scratch
 
-__all__ = ["client", "kubelet", "pki", "world"]
+__all__ = ["client", "kubelet", "pki", "scratch"]
 
 
 @pytest.fixture(scope="package", params=COMPARED)

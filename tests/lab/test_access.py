@@ -12,7 +12,7 @@ from lab.control_plane import ControlPlane
 from lab.kube_client import ApiError, KubeClient
 from lab.kubeconfig import Access, read_kubeconfig
 from lab.pki import AdminPki
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 Json = dict[str, Any]
 EVERYWHERE = "every.namespace"
@@ -20,20 +20,20 @@ EVERYWHERE = "every.namespace"
 
 
 @pytest.fixture
-def stranger(control_plane: ControlPlane, pki: AdminPki, world: World) -> KubeClient:
+def stranger(control_plane: ControlPlane, pki: AdminPki, scratch: ScratchNamespace) -> KubeClient:
     """Somebody with a valid certificate, a group, and no rights."""
-    pair = pki.client(world.unique("alice"), user="alice", group="operators")
+    pair = pki.client(scratch.unique("alice"), user="alice", group="operators")
     context = ssl.create_default_context(cafile=str(pki.ca))
     context.load_cert_chain(pair.certificate, pair.key)
     return KubeClient(Access(control_plane.url, context))
 
 
-async def grant(world: World, rules: list[Json], subject: Json) -> None:
+async def grant(scratch: ScratchNamespace, rules: list[Json], subject: Json) -> None:
     """Bind a Role with these rules to a user or a group in the test's namespace."""
-    await world.create("roles", {"metadata": {"name": "r"}, "rules": rules})
+    await scratch.create("roles", {"metadata": {"name": "r"}, "rules": rules})
     reference = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "r"}
     subject = {"apiGroup": "rbac.authorization.k8s.io", **subject}
-    await world.create(
+    await scratch.create(
         "rolebindings", {"metadata": {"name": "r"}, "roleRef": reference, "subjects": [subject]}
     )
 
@@ -75,15 +75,17 @@ async def test_the_server_is_who_the_kubeconfig_says(control_plane: ControlPlane
     assert access.context.verify_mode == ssl.CERT_REQUIRED
 
 
-async def test_without_a_rule_everything_is_forbidden(world: World, stranger: KubeClient) -> None:
+async def test_without_a_rule_everything_is_forbidden(
+    scratch: ScratchNamespace, stranger: KubeClient
+) -> None:
     async with stranger:
-        error = await world.refused(403, stranger.list("pods", world.namespace))
+        error = await scratch.refused(403, stranger.list("pods", scratch.namespace))
         assert error.reason == "Forbidden"
         assert error.message == (
             'pods is forbidden: User "alice" cannot list resource "pods" in API group "" in the namespace '
-            f'"{world.namespace}"'
+            f'"{scratch.namespace}"'
         )
-        at_cluster_scope = await world.refused(403, stranger.list("pods"))
+        at_cluster_scope = await scratch.refused(403, stranger.list("pods"))
         assert at_cluster_scope.message.endswith("at the cluster scope")
 
 
@@ -97,101 +99,107 @@ async def test_everybody_may_ask_for_the_version_and_the_kinds(stranger: KubeCli
     "subject", [{"kind": "User", "name": "alice"}, {"kind": "Group", "name": "operators"}]
 )
 async def test_a_rule_allows_its_verbs_on_its_resources(
-    world: World, stranger: KubeClient, subject: Json
+    scratch: ScratchNamespace, stranger: KubeClient, subject: Json
 ) -> None:
-    await grant(world, [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]}], subject)
+    await grant(
+        scratch, [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]}], subject
+    )
     async with stranger:
-        await until_allowed(lambda: stranger.list("configmaps", world.namespace))
-        await world.refused(403, stranger.list("secrets", world.namespace))
-        await world.refused(403, stranger.create("configmaps", {"metadata": {"name": "c"}}, world.namespace))
+        await until_allowed(lambda: stranger.list("configmaps", scratch.namespace))
+        await scratch.refused(403, stranger.list("secrets", scratch.namespace))
+        await scratch.refused(
+            403, stranger.create("configmaps", {"metadata": {"name": "c"}}, scratch.namespace)
+        )
 
 
-async def test_a_rule_can_name_its_objects(world: World, stranger: KubeClient) -> None:
+async def test_a_rule_can_name_its_objects(scratch: ScratchNamespace, stranger: KubeClient) -> None:
     rule = {
         "apiGroups": ["apps"],
         "resources": ["statefulsets"],
         "verbs": ["get", "patch"],
         "resourceNames": ["etcd"],
     }
-    await grant(world, [rule], {"kind": "User", "name": "alice"})
-    await world.stateful_set("etcd", replicas=0)
-    await world.stateful_set("other", replicas=0)
+    await grant(scratch, [rule], {"kind": "User", "name": "alice"})
+    await scratch.stateful_set("etcd", replicas=0)
+    await scratch.stateful_set("other", replicas=0)
     async with stranger:
-        await until_allowed(lambda: stranger.get("statefulsets", "etcd", world.namespace))
-        await world.refused(403, stranger.get("statefulsets", "other", world.namespace))
-        await world.refused(403, stranger.list("statefulsets", world.namespace))
+        await until_allowed(lambda: stranger.get("statefulsets", "etcd", scratch.namespace))
+        await scratch.refused(403, stranger.get("statefulsets", "other", scratch.namespace))
+        await scratch.refused(403, stranger.list("statefulsets", scratch.namespace))
 
 
 async def test_a_list_of_one_name_is_allowed_by_a_rule_that_names_it(
-    world: World, stranger: KubeClient
+    scratch: ScratchNamespace, stranger: KubeClient
 ) -> None:
     rule = {"apiGroups": ["apps"], "resources": ["statefulsets"], "verbs": ["list", "watch"]}
-    await grant(world, [rule | {"resourceNames": ["etcd"]}], {"kind": "User", "name": "alice"})
-    await world.stateful_set("etcd", replicas=0)
+    await grant(scratch, [rule | {"resourceNames": ["etcd"]}], {"kind": "User", "name": "alice"})
+    await scratch.stateful_set("etcd", replicas=0)
     async with stranger:
         only = {"fieldSelector": "metadata.name=etcd"}
-        await until_allowed(lambda: stranger.list("statefulsets", world.namespace, **only))
-        async for kind, _ in stranger.watch("statefulsets", world.namespace, **only):
+        await until_allowed(lambda: stranger.list("statefulsets", scratch.namespace, **only))
+        async for kind, _ in stranger.watch("statefulsets", scratch.namespace, **only):
             assert kind == "ADDED"
             break
-        other = stranger.list("statefulsets", world.namespace, fieldSelector="metadata.name=other")
-        await world.refused(403, other)
+        other = stranger.list("statefulsets", scratch.namespace, fieldSelector="metadata.name=other")
+        await scratch.refused(403, other)
 
 
 async def test_a_service_account_is_known_by_its_full_name(
-    world: World, control_plane: ControlPlane, pki: AdminPki
+    scratch: ScratchNamespace, control_plane: ControlPlane, pki: AdminPki
 ) -> None:
     """By a token in a cluster; by a certificate here, where no controller makes tokens."""
     pair = pki.client("robot", user="system:serviceaccount:robots:robot")
     context = ssl.create_default_context(cafile=str(pki.ca))
     context.load_cert_chain(pair.certificate, pair.key)
     subject = {"kind": "ServiceAccount", "name": "robot", "namespace": "robots", "apiGroup": ""}
-    await grant(world, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}], subject)
+    await grant(scratch, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}], subject)
     async with KubeClient(Access(control_plane.url, context)) as robot:
-        await until_allowed(lambda: robot.list("pods", world.namespace))
-        await world.refused(403, robot.list("pods", "default"))
+        await until_allowed(lambda: robot.list("pods", scratch.namespace))
+        await scratch.refused(403, robot.list("pods", "default"))
 
 
-async def test_an_eviction_needs_its_own_right_dry_run_too(world: World, stranger: KubeClient) -> None:
-    await world.pod(nodeName="somewhere")
+async def test_an_eviction_needs_its_own_right_dry_run_too(
+    scratch: ScratchNamespace, stranger: KubeClient
+) -> None:
+    await scratch.pod(nodeName="somewhere")
     subject = {"kind": "User", "name": "alice"}
-    await grant(world, [{"apiGroups": [""], "resources": ["pods/eviction"], "verbs": ["create"]}], subject)
+    await grant(scratch, [{"apiGroups": [""], "resources": ["pods/eviction"], "verbs": ["create"]}], subject)
     async with stranger:
-        await until_allowed(lambda: stranger.evict("p", world.namespace, dryRun="All"))
-        await world.refused(403, stranger.delete("pods", "p", world.namespace))
+        await until_allowed(lambda: stranger.evict("p", scratch.namespace, dryRun="All"))
+        await scratch.refused(403, stranger.delete("pods", "p", scratch.namespace))
 
 
-async def test_a_subresource_is_not_in_its_resource(world: World, stranger: KubeClient) -> None:
-    await world.pod(nodeName="somewhere")
+async def test_a_subresource_is_not_in_its_resource(scratch: ScratchNamespace, stranger: KubeClient) -> None:
+    await scratch.pod(nodeName="somewhere")
     subject = {"kind": "User", "name": "alice"}
-    await grant(world, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["*"]}], subject)
+    await grant(scratch, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["*"]}], subject)
     async with stranger:
-        await until_allowed(lambda: stranger.get("pods", "p", world.namespace))
-        await world.refused(403, stranger.evict("p", world.namespace))
+        await until_allowed(lambda: stranger.get("pods", "p", scratch.namespace))
+        await scratch.refused(403, stranger.evict("p", scratch.namespace))
 
 
 async def test_a_cluster_role_can_be_bound_in_one_namespace(
-    world: World, client: KubeClient, stranger: KubeClient
+    scratch: ScratchNamespace, client: KubeClient, stranger: KubeClient
 ) -> None:
-    name = world.unique("reader")
-    world.own("clusterroles", name)
+    name = scratch.unique("reader")
+    scratch.own("clusterroles", name)
     rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}]
     await client.create("clusterroles", {"metadata": {"name": name}, "rules": rules})
     reference = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name}
     subject = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "alice"}
     body = {"metadata": {"name": "r"}, "roleRef": reference, "subjects": [subject]}
-    await world.create("rolebindings", body)
+    await scratch.create("rolebindings", body)
     async with stranger:
-        await until_allowed(lambda: stranger.list("pods", world.namespace))
-        await world.refused(403, stranger.list("pods", "default"))
+        await until_allowed(lambda: stranger.list("pods", scratch.namespace))
+        await scratch.refused(403, stranger.list("pods", "default"))
 
 
 async def test_a_cluster_role_binding_holds_everywhere(
-    world: World, client: KubeClient, stranger: KubeClient
+    scratch: ScratchNamespace, client: KubeClient, stranger: KubeClient
 ) -> None:
-    name = world.unique("nodes")
-    world.own("clusterroles", name)
-    world.own("clusterrolebindings", name)
+    name = scratch.unique("nodes")
+    scratch.own("clusterroles", name)
+    scratch.own("clusterrolebindings", name)
     rules = [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}]
     await client.create("clusterroles", {"metadata": {"name": name}, "rules": rules})
     reference = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name}
@@ -202,17 +210,19 @@ async def test_a_cluster_role_binding_holds_everywhere(
         await until_allowed(lambda: stranger.list("nodes"))
 
 
-async def test_one_can_ask_what_one_may(world: World, stranger: KubeClient, client: KubeClient) -> None:
+async def test_one_can_ask_what_one_may(
+    scratch: ScratchNamespace, stranger: KubeClient, client: KubeClient
+) -> None:
     subject = {"kind": "User", "name": "alice"}
-    await grant(world, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}], subject)
+    await grant(scratch, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}], subject)
 
     async def may(who: KubeClient, **attributes: str) -> bool:
-        spec = {"resourceAttributes": {"namespace": world.namespace, **attributes}}
+        spec = {"resourceAttributes": {"namespace": scratch.namespace, **attributes}}
         review = await who.create("selfsubjectaccessreviews", {"spec": spec})
         return bool(review["status"]["allowed"])
 
     async with stranger:
-        await until_allowed(lambda: stranger.list("pods", world.namespace))
+        await until_allowed(lambda: stranger.list("pods", scratch.namespace))
         assert await may(stranger, verb="list", resource="pods")
         assert not await may(stranger, verb="delete", resource="pods")
         assert not await may(stranger, verb="create", resource="pods", subresource="eviction")
@@ -220,20 +230,20 @@ async def test_one_can_ask_what_one_may(world: World, stranger: KubeClient, clie
 
 
 async def test_one_can_ask_for_the_rules_of_a_namespace(
-    world: World, stranger: KubeClient, client: KubeClient
+    scratch: ScratchNamespace, stranger: KubeClient, client: KubeClient
 ) -> None:
     rule = {"apiGroups": ["apps"], "resources": ["statefulsets"], "verbs": ["get"], "resourceNames": ["etcd"]}
-    await grant(world, [rule], {"kind": "User", "name": "alice"})
-    await world.stateful_set("etcd", replicas=0)
+    await grant(scratch, [rule], {"kind": "User", "name": "alice"})
+    await scratch.stateful_set("etcd", replicas=0)
 
-    async def rules(who: KubeClient, namespace: str = world.namespace) -> list[Json]:
+    async def rules(who: KubeClient, namespace: str = scratch.namespace) -> list[Json]:
         review = await who.create("selfsubjectrulesreviews", {"spec": {"namespace": namespace}})
         assert not review["status"]["incomplete"]
         return list(review["status"]["resourceRules"])
 
     async with stranger:
-        await until_allowed(lambda: stranger.get("statefulsets", "etcd", world.namespace))
+        await until_allowed(lambda: stranger.get("statefulsets", "etcd", scratch.namespace))
         assert rule in await rules(stranger)
         assert rule not in await rules(stranger, EVERYWHERE)
-    for namespace in (world.namespace, EVERYWHERE):
+    for namespace in (scratch.namespace, EVERYWHERE):
         assert {"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]} in await rules(client, namespace)

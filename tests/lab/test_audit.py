@@ -12,7 +12,7 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
 from tests.support.lab.control_plane import COMPARED, make_control_plane
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 Json = dict[str, Any]
 
@@ -34,11 +34,13 @@ async def control_plane(
     await made.stop()
 
 
-async def test_changes_are_recorded_with_their_body_and_answer(world: World, audit_log: Path) -> None:
-    await world.create("configmaps", {"metadata": {"name": "c"}, "data": {"a": "1"}})
-    await world.refused(409, world.create("configmaps", {"metadata": {"name": "c"}}))
-    await world.get("configmaps", "c")
-    ours = entries_about(audit_log, "configmaps", world.namespace)
+async def test_changes_are_recorded_with_their_body_and_answer(
+    scratch: ScratchNamespace, audit_log: Path
+) -> None:
+    await scratch.create("configmaps", {"metadata": {"name": "c"}, "data": {"a": "1"}})
+    await scratch.refused(409, scratch.create("configmaps", {"metadata": {"name": "c"}}))
+    await scratch.get("configmaps", "c")
+    ours = entries_about(audit_log, "configmaps", scratch.namespace)
     assert [(entry["verb"], entry["responseStatus"]["code"]) for entry in ours] == [
         ("create", 201),
         ("create", 409),

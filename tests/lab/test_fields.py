@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from lab.kube_client import KubeClient
-from tests.support.lab.world import World, stateful_set
+from tests.support.lab.scratch_namespace import ScratchNamespace, stateful_set
 
 Json = dict[str, Any]
 KINDS: dict[str, tuple[Json, str]] = {
@@ -32,11 +32,11 @@ def misspelt(extra: Json) -> Json:
 
 @pytest.mark.parametrize("case", KINDS)
 async def test_an_unknown_field_is_refused_under_strict_validation(
-    world: World, client: KubeClient, case: str
+    scratch: ScratchNamespace, client: KubeClient, case: str
 ) -> None:
     extra, path = KINDS[case]
-    call = client.create("statefulsets", misspelt(extra), world.namespace, fieldValidation="Strict")
-    error = await world.refused(400, call)
+    call = client.create("statefulsets", misspelt(extra), scratch.namespace, fieldValidation="Strict")
+    error = await scratch.refused(400, call)
     assert error.reason == "BadRequest"
     assert error.message == (
         'StatefulSet in version "v1" cannot be handled as a StatefulSet: '
@@ -46,10 +46,10 @@ async def test_an_unknown_field_is_refused_under_strict_validation(
 
 @pytest.mark.parametrize("case", KINDS)
 async def test_an_unknown_field_is_dropped_with_a_warning_otherwise(
-    world: World, client: KubeClient, case: str
+    scratch: ScratchNamespace, client: KubeClient, case: str
 ) -> None:
     extra, path = KINDS[case]
-    url = f"{client.server}/apis/apps/v1/namespaces/{world.namespace}/statefulsets"
+    url = f"{client.server}/apis/apps/v1/namespaces/{scratch.namespace}/statefulsets"
     async with client.session.post(url, json=misspelt(extra)) as response:
         assert response.status == 201
         assert response.headers["Warning"] == f'299 - "unknown field \\"{path}\\""'
@@ -59,14 +59,14 @@ async def test_an_unknown_field_is_dropped_with_a_warning_otherwise(
 
 
 async def test_an_unknown_field_in_a_patch_is_refused_under_strict_validation(
-    world: World, client: KubeClient
+    scratch: ScratchNamespace, client: KubeClient
 ) -> None:
-    await world.stateful_set(replicas=0)
+    await scratch.stateful_set(replicas=0)
     patch = {"spec": {"replica": 1}}
-    call = client.patch("statefulsets", "etcd", patch, world.namespace, fieldValidation="Strict")
-    error = await world.refused(422, call)
+    call = client.patch("statefulsets", "etcd", patch, scratch.namespace, fieldValidation="Strict")
+    error = await scratch.refused(422, call)
     assert 'strict decoding error: unknown field "spec.replica"' in error.message
-    dropped = await client.patch("statefulsets", "etcd", patch, world.namespace)
+    dropped = await client.patch("statefulsets", "etcd", patch, scratch.namespace)
     assert "replica" not in dropped["spec"]
 
 
@@ -74,16 +74,18 @@ async def test_an_unknown_field_in_a_patch_is_refused_under_strict_validation(
     "spec",
     [{"replicas": "3"}, {"replicas": True}, {"selector": "app=etcd"}, {"template": []}, {"serviceName": {}}],
 )
-async def test_a_value_of_the_wrong_type_is_a_bad_request(world: World, spec: Json) -> None:
+async def test_a_value_of_the_wrong_type_is_a_bad_request(scratch: ScratchNamespace, spec: Json) -> None:
     body = stateful_set("etcd", 0)
     body["spec"] |= spec
-    error = await world.refused(400, world.create("statefulsets", body))
+    error = await scratch.refused(400, scratch.create("statefulsets", body))
     assert error.reason == "BadRequest"
     assert "cannot unmarshal" in error.message
 
 
-async def test_a_patch_to_a_value_of_the_wrong_type_is_refused(world: World, client: KubeClient) -> None:
-    await world.stateful_set(replicas=0)
+async def test_a_patch_to_a_value_of_the_wrong_type_is_refused(
+    scratch: ScratchNamespace, client: KubeClient
+) -> None:
+    await scratch.stateful_set(replicas=0)
     patch = [{"op": "replace", "path": "/spec/replicas", "value": "3"}]
     with pytest.raises(Exception, match="cannot unmarshal string"):
-        await client.patch("statefulsets", "etcd", patch, world.namespace)
+        await client.patch("statefulsets", "etcd", patch, scratch.namespace)

@@ -18,7 +18,7 @@ from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from tests.support.lab.control_plane import COMPARED, run_control_plane
 from tests.support.lab.kubelet import Kubelet
-from tests.support.lab.world import World, is_going, is_ready
+from tests.support.lab.scratch_namespace import ScratchNamespace, is_going, is_ready
 
 Json = dict[str, Any]
 GRACE = 4
@@ -65,67 +65,71 @@ def ready_status(node: Json) -> str:
     return next((str(found["status"]) for found in conditions if found["type"] == "Ready"), "")
 
 
-async def test_a_new_node_is_tainted_until_it_is_ready(world: World, client: KubeClient) -> None:
-    name = world.unique("node")
-    world.own("nodes", name)
+async def test_a_new_node_is_tainted_until_it_is_ready(scratch: ScratchNamespace, client: KubeClient) -> None:
+    name = scratch.unique("node")
+    scratch.own("nodes", name)
     created = await client.create("nodes", {"metadata": {"name": name}})
     assert taints_of(created) == {("not-ready", "NoSchedule")}
-    await world.node_says(name, ready=True)
-    await world.until(lambda node: not taints_of(node), "nodes", name, namespace="")
+    await scratch.node_says(name, ready=True)
+    await scratch.until(lambda node: not taints_of(node), "nodes", name, namespace="")
 
 
-async def test_a_node_that_says_it_is_not_ready_is_tainted(world: World, client: KubeClient) -> None:
-    name, other = await world.node(), await world.node()
+async def test_a_node_that_says_it_is_not_ready_is_tainted(
+    scratch: ScratchNamespace, client: KubeClient
+) -> None:
+    name, other = await scratch.node(), await scratch.node()
     async with heartbeat(client, name), heartbeat(client, other):
-        await world.node_says(name, ready=False)
+        await scratch.node_says(name, ready=False)
         both = {("not-ready", "NoSchedule"), ("not-ready", "NoExecute")}
-        await world.until(lambda node: taints_of(node) == both, "nodes", name, namespace="")
-        await world.node_says(name, ready=True)
-        await world.until(lambda node: not taints_of(node), "nodes", name, namespace="")
+        await scratch.until(lambda node: taints_of(node) == both, "nodes", name, namespace="")
+        await scratch.node_says(name, ready=True)
+        await scratch.until(lambda node: not taints_of(node), "nodes", name, namespace="")
 
 
 async def test_a_silent_node_becomes_unknown_and_recovers_when_it_speaks(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     """Its pods lose Ready, whatever runs on; those that do not tolerate it are marked, and nobody ends them."""
-    name, other = await world.node(), await world.node()
+    name, other = await scratch.node(), await scratch.node()
     async with heartbeat(client, other):
         kubelet.hung.add("impatient")
         unreachable = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
-        await world.pod("patient", nodeName=name)
-        await world.pod("impatient", tolerations=[{**unreachable, "tolerationSeconds": 0}], nodeName=name)
-        await world.until(is_ready, "pods", "patient")
-        node = await world.until(lambda node: ready_status(node) == "Unknown", "nodes", name, namespace="")
+        await scratch.pod("patient", nodeName=name)
+        await scratch.pod("impatient", tolerations=[{**unreachable, "tolerationSeconds": 0}], nodeName=name)
+        await scratch.until(is_ready, "pods", "patient")
+        node = await scratch.until(lambda node: ready_status(node) == "Unknown", "nodes", name, namespace="")
         ready = next(found for found in node["status"]["conditions"] if found["type"] == "Ready")
         assert ready["reason"] == "NodeStatusUnknown"
         assert ready["message"] == "Kubelet stopped posting node status."
         both = {("unreachable", "NoSchedule"), ("unreachable", "NoExecute")}
-        await world.until(lambda node: taints_of(node) == both, "nodes", name, namespace="")
-        await world.until(is_going, "pods", "impatient")
-        patient = await world.until(lambda pod: not is_ready(pod), "pods", "patient")
+        await scratch.until(lambda node: taints_of(node) == both, "nodes", name, namespace="")
+        await scratch.until(is_going, "pods", "impatient")
+        patient = await scratch.until(lambda pod: not is_ready(pod), "pods", "patient")
         assert not is_going(patient)
-        await world.node_says(name, ready=True)
-        await world.until(lambda node: not taints_of(node), "nodes", name, namespace="")
+        await scratch.node_says(name, ready=True)
+        await scratch.until(lambda node: not taints_of(node), "nodes", name, namespace="")
 
 
 async def test_where_all_nodes_are_silent_nothing_is_evicted(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     """It is more likely that the control plane is cut off than that all machines are lost."""
-    name = await world.node()
-    await world.pod(nodeName=name, tolerations=[])
-    await world.until(is_ready, "pods", "p")
-    await world.until(
+    name = await scratch.node()
+    await scratch.pod(nodeName=name, tolerations=[])
+    await scratch.until(is_ready, "pods", "p")
+    await scratch.until(
         lambda node: taints_of(node) == {("unreachable", "NoSchedule")}, "nodes", name, namespace=""
     )
-    await world.until(lambda pod: not is_ready(pod), "pods", "p")
-    assert not is_going(await world.get("pods", "p"))
+    await scratch.until(lambda pod: not is_ready(pod), "pods", "p")
+    assert not is_going(await scratch.get("pods", "p"))
 
 
-async def test_a_lease_that_is_renewed_keeps_a_node_ready(world: World, client: KubeClient) -> None:
+async def test_a_lease_that_is_renewed_keeps_a_node_ready(
+    scratch: ScratchNamespace, client: KubeClient
+) -> None:
     """The silence of another node is the clock: this one was created before and is Ready still."""
-    alive = await world.node("alive")
+    alive = await scratch.node("alive")
     async with heartbeat(client, alive):
-        silent = await world.node("silent")
-        await world.until(lambda node: ready_status(node) == "Unknown", "nodes", silent, namespace="")
+        silent = await scratch.node("silent")
+        await scratch.until(lambda node: ready_status(node) == "Unknown", "nodes", silent, namespace="")
         assert ready_status(await client.get("nodes", alive)) == "True"

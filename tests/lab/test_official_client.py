@@ -14,7 +14,7 @@ from lab.pki import AdminPki
 from tests.support.exec_node import point_to
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.node_agent import NodeAgent
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 
 @pytest.fixture
@@ -31,57 +31,59 @@ def named(name: str) -> aio.client.V1ObjectMeta:
     return aio.client.V1ObjectMeta(name=name)
 
 
-async def test_objects_are_created_patched_and_deleted(world: World, official: aio.client.ApiClient) -> None:
+async def test_objects_are_created_patched_and_deleted(
+    scratch: ScratchNamespace, official: aio.client.ApiClient
+) -> None:
     core = aio.client.CoreV1Api(official)
     created = await core.create_namespaced_config_map(
-        world.namespace, aio.client.V1ConfigMap(metadata=named("c"))
+        scratch.namespace, aio.client.V1ConfigMap(metadata=named("c"))
     )
     assert created.metadata is not None
     assert created.metadata.uid
-    patched = await core.patch_namespaced_config_map("c", world.namespace, {"data": {"a": "1"}})
+    patched = await core.patch_namespaced_config_map("c", scratch.namespace, {"data": {"a": "1"}})
     assert patched.data == {"a": "1"}
     replaced = await core.patch_namespaced_config_map(
-        "c", world.namespace, [{"op": "replace", "path": "/data/a", "value": "2"}]
+        "c", scratch.namespace, [{"op": "replace", "path": "/data/a", "value": "2"}]
     )
     assert replaced.data == {"a": "2"}
     options = aio.client.V1DeleteOptions(preconditions=aio.client.V1Preconditions(uid=created.metadata.uid))
-    await core.delete_namespaced_config_map("c", world.namespace, body=options)
+    await core.delete_namespaced_config_map("c", scratch.namespace, body=options)
 
 
 async def test_a_refused_eviction_is_429(
-    world: World, official: aio.client.ApiClient, kubelet: Kubelet
+    scratch: ScratchNamespace, official: aio.client.ApiClient, kubelet: Kubelet
 ) -> None:
-    await world.running_set(podManagementPolicy="Parallel")
-    await world.budget(minAvailable=3)
-    await world.until(lambda pdb: pdb["status"]["currentHealthy"] == 3, "poddisruptionbudgets", "pdb")
-    metadata = aio.client.V1ObjectMeta(name="etcd-0", namespace=world.namespace)
+    await scratch.running_set(podManagementPolicy="Parallel")
+    await scratch.budget(minAvailable=3)
+    await scratch.until(lambda pdb: pdb["status"]["currentHealthy"] == 3, "poddisruptionbudgets", "pdb")
+    metadata = aio.client.V1ObjectMeta(name="etcd-0", namespace=scratch.namespace)
     eviction = aio.client.V1Eviction(metadata=metadata)
     core = aio.client.CoreV1Api(official)
     with pytest.raises(aio.client.ApiException) as refusal:
-        await core.create_namespaced_pod_eviction("etcd-0", world.namespace, eviction)
+        await core.create_namespaced_pod_eviction("etcd-0", scratch.namespace, eviction)
     assert refusal.value.status == 429
 
 
-async def test_a_watch_follows_changes(world: World, official: aio.client.ApiClient) -> None:
+async def test_a_watch_follows_changes(scratch: ScratchNamespace, official: aio.client.ApiClient) -> None:
     core = aio.client.CoreV1Api(official)
-    await core.create_namespaced_secret(world.namespace, aio.client.V1Secret(metadata=named("s")))
+    await core.create_namespaced_secret(scratch.namespace, aio.client.V1Secret(metadata=named("s")))
     make_watch: Any = aio.watch.Watch
     async with make_watch() as watch:
-        async for event in watch.stream(core.list_namespaced_secret, world.namespace, timeout_seconds=10):
+        async for event in watch.stream(core.list_namespaced_secret, scratch.namespace, timeout_seconds=10):
             assert (event["type"], event["object"].metadata.name) == ("ADDED", "s")
             break
 
 
 async def test_exec_gives_the_channels(
-    world: World, client: KubeClient, official: aio.client.ApiClient, pki: AdminPki
+    scratch: ScratchNamespace, client: KubeClient, official: aio.client.ApiClient, pki: AdminPki
 ) -> None:
-    node = await world.node()
-    await world.pod(nodeName=node)
+    node = await scratch.node()
+    await scratch.pod(nodeName=node)
     make_client: Any = aio.stream.WsApiClient
     async with NodeAgent(pki) as agent, make_client(official.configuration) as websockets:
         await point_to(client, node, agent.port)
         core = aio.client.CoreV1Api(websockets)
         answer = await core.connect_get_namespaced_pod_exec(
-            "p", world.namespace, command=["echo", "hello"], container="main", stdout=True, stderr=True
+            "p", scratch.namespace, command=["echo", "hello"], container="main", stdout=True, stderr=True
         )
         assert answer == "hello\n"

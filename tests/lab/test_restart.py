@@ -14,7 +14,7 @@ from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from tests.support.lab.control_plane import COMPARED, make_control_plane
 from tests.support.lab.kubelet import Kubelet
-from tests.support.lab.world import World, uid_of
+from tests.support.lab.scratch_namespace import ScratchNamespace, uid_of
 
 
 @pytest.fixture(params=COMPARED)
@@ -29,41 +29,41 @@ async def control_plane(
 
 
 async def test_objects_and_versions_outlive_the_api_server(
-    world: World, client: KubeClient, control_plane: ControlPlane
+    scratch: ScratchNamespace, client: KubeClient, control_plane: ControlPlane
 ) -> None:
-    before = await world.create("configmaps", {"metadata": {"name": "c"}})
+    before = await scratch.create("configmaps", {"metadata": {"name": "c"}})
     server = control_plane.components["kube-apiserver"]
     await server.kill()
     with pytest.raises(aiohttp.ClientConnectionError):
-        await client.get("configmaps", "c", world.namespace)
+        await client.get("configmaps", "c", scratch.namespace)
     await server.start()
     await control_plane.until_ready()
-    assert await world.get("configmaps", "c") == before
-    changed = await client.patch("configmaps", "c", {"data": {"a": "1"}}, world.namespace)
+    assert await scratch.get("configmaps", "c") == before
+    changed = await client.patch("configmaps", "c", {"data": {"a": "1"}}, scratch.namespace)
     assert int(changed["metadata"]["resourceVersion"]) > int(before["metadata"]["resourceVersion"])
 
 
 async def test_controllers_go_on_where_they_were(
-    world: World, client: KubeClient, control_plane: ControlPlane
+    scratch: ScratchNamespace, client: KubeClient, control_plane: ControlPlane
 ) -> None:
-    async with Kubelet(client, world.namespace):
-        before = await world.running_set()
+    async with Kubelet(client, scratch.namespace):
+        before = await scratch.running_set()
     server = control_plane.components["kube-apiserver"]
     await server.kill()
     await server.start()
     await control_plane.until_ready()
-    async with Kubelet(client, world.namespace):
-        await client.delete("pods", "etcd-1", world.namespace)
-        after = await world.until_replaced("etcd-1", before)
+    async with Kubelet(client, scratch.namespace):
+        await client.delete("pods", "etcd-1", scratch.namespace)
+        after = await scratch.until_replaced("etcd-1", before)
     assert uid_of(after) != uid_of(before["etcd-1"])
 
 
 async def test_a_watch_ends_when_the_api_server_dies(
-    world: World, client: KubeClient, control_plane: ControlPlane
+    scratch: ScratchNamespace, client: KubeClient, control_plane: ControlPlane
 ) -> None:
     server = control_plane.components["kube-apiserver"]
-    watching = asyncio.create_task(follow(client, world.namespace))
-    await world.create("secrets", {"metadata": {"name": "s"}})
+    watching = asyncio.create_task(follow(client, scratch.namespace))
+    await scratch.create("secrets", {"metadata": {"name": "s"}})
     await server.kill()
     with pytest.raises((aiohttp.ClientError, ConnectionError)):
         await asyncio.wait_for(watching, 10)
@@ -77,15 +77,15 @@ async def follow(client: KubeClient, namespace: str) -> None:
 
 
 async def test_a_frozen_api_server_answers_nothing_until_it_goes_on(
-    world: World, control_plane: ControlPlane
+    scratch: ScratchNamespace, control_plane: ControlPlane
 ) -> None:
     server = control_plane.components["kube-apiserver"]
     async with KubeClient.from_kubeconfig(control_plane.kubeconfig, timeout=0.5) as impatient:
         server.pause()
         try:
             with pytest.raises(TimeoutError):
-                await impatient.get("namespaces", world.namespace)
+                await impatient.get("namespaces", scratch.namespace)
         finally:
             server.resume()
     async with KubeClient.from_kubeconfig(control_plane.kubeconfig) as patient:
-        assert await patient.get("namespaces", world.namespace)
+        assert await patient.get("namespaces", scratch.namespace)

@@ -19,7 +19,7 @@ from lab.kube_client import ApiError, KubeClient
 from lab.pki import AdminPki
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.lab.kubelet import Kubelet
-from tests.support.lab.world import World, flag_of, is_going, is_ready, uid_of
+from tests.support.lab.scratch_namespace import ScratchNamespace, flag_of, is_going, is_ready, uid_of
 
 pytestmark = [pytest.mark.needs("kubernetes", "time")]
 Json = dict[str, Any]
@@ -37,18 +37,18 @@ BUDGETS: list[Json] = [{"minAvailable": 2}, {"minAvailable": 3}, {"maxUnavailabl
 class Side:
     """One control plane's StatefulSet, its budget and its kubelet."""
 
-    def __init__(self, world: World, kubelet: Kubelet) -> None:
-        self.world = world
+    def __init__(self, scratch: ScratchNamespace, kubelet: Kubelet) -> None:
+        self.scratch = scratch
         self.kubelet = kubelet
         self._lives: dict[str, str] = {}
 
     async def begin(self, policy: str) -> None:
-        await self.world.running_set(podManagementPolicy=policy)
-        await self.world.budget(**BUDGETS[0])
+        await self.scratch.running_set(podManagementPolicy=policy)
+        await self.scratch.budget(**BUDGETS[0])
         await self._until_budget(lambda status: status.get("currentHealthy") == 3)
 
     async def _until_budget(self, holds: Callable[[Json], bool]) -> None:
-        await self.world.until(lambda pdb: holds(pdb["status"]), "poddisruptionbudgets", "pdb")
+        await self.scratch.until(lambda pdb: holds(pdb["status"]), "poddisruptionbudgets", "pdb")
 
     async def take(self, step: str, *details: Any) -> int:
         """Carry out a step; return the code of the answer."""
@@ -59,7 +59,7 @@ class Side:
         return 200
 
     async def step_flag(self, value: str) -> None:
-        await self.world.set_flag(value)
+        await self.scratch.set_flag(value)
 
     async def step_strategy(self, strategy: Json) -> None:
         await self._patch({"op": "replace", "path": "/spec/updateStrategy", "value": strategy})
@@ -82,16 +82,18 @@ class Side:
         was_hung = pod in self.kubelet.hung
         self.kubelet.hung.add(pod)
         try:
-            await self.world.client.evict(pod, self.world.namespace)
+            await self.scratch.client.evict(pod, self.scratch.namespace)
             await self._until_budget(lambda status: not status.get("disruptedPods"))
             if not was_hung:
-                await self.world.client.delete("pods", pod, self.world.namespace, {"gracePeriodSeconds": 0})
+                await self.scratch.client.delete(
+                    "pods", pod, self.scratch.namespace, {"gracePeriodSeconds": 0}
+                )
         finally:
             if not was_hung:
                 self.kubelet.hung.discard(pod)
 
     async def step_delete(self, pod: str) -> None:
-        await self.world.client.delete("pods", pod, self.world.namespace)
+        await self.scratch.client.delete("pods", pod, self.scratch.namespace)
 
     async def step_hang(self, pod: str) -> None:
         self.kubelet.hung.add(pod)
@@ -99,7 +101,7 @@ class Side:
 
     async def step_force(self, pod: str) -> None:
         self.kubelet.hung.discard(pod)
-        await self.world.client.delete("pods", pod, self.world.namespace, {"gracePeriodSeconds": 0})
+        await self.scratch.client.delete("pods", pod, self.scratch.namespace, {"gracePeriodSeconds": 0})
 
     async def step_budget(self, spec: Json) -> None:
         patch = [
@@ -109,16 +111,16 @@ class Side:
                 "value": {"selector": {"matchLabels": {"app": "etcd"}}, **spec},
             }
         ]
-        await self.world.client.patch("poddisruptionbudgets", "pdb", patch, self.world.namespace)
+        await self.scratch.client.patch("poddisruptionbudgets", "pdb", patch, self.scratch.namespace)
 
     async def _patch(self, operation: Json) -> None:
-        await self.world.client.patch("statefulsets", "etcd", [operation], self.world.namespace)
+        await self.scratch.client.patch("statefulsets", "etcd", [operation], self.scratch.namespace)
 
     async def rest(self) -> Json:
         """Wait until nothing moves any more; return what there is, comparable with the other side."""
         seen: list[Json] = []
         while len(seen) < 3 or not seen[-1] == seen[-2] == seen[-3]:
-            await self.world.settled()
+            await self.scratch.settled()
             seen.append(await self._look())
         lives = {name: pod.pop("uid") for name, pod in seen[-1]["pods"].items()}
         changed = {name for name, uid in lives.items() if self._lives.get(name) != uid}
@@ -126,9 +128,9 @@ class Side:
         return {**seen[-1], "changed": changed}
 
     async def _look(self) -> Json:
-        pods = await self.world.pods()
-        status = (await self.world.get("statefulsets", "etcd"))["status"]
-        budget = (await self.world.get("poddisruptionbudgets", "pdb"))["status"]
+        pods = await self.scratch.pods()
+        status = (await self.scratch.get("statefulsets", "etcd"))["status"]
+        budget = (await self.scratch.get("poddisruptionbudgets", "pdb"))["status"]
         return {
             "pods": {name: _summary(pod) for name, pod in pods.items()},
             "counts": {key: value for key, value in status.items() if key.endswith("eplicas") and value},
@@ -179,9 +181,9 @@ async def sides(both: list[ControlPlane]) -> AsyncIterator[list[Side]]:
         for control_plane in both:
             client = await stack.enter_async_context(KubeClient.from_kubeconfig(control_plane.kubeconfig))
             created = await client.create("namespaces", {"metadata": {"generateName": "walk-"}})
-            world = World(client, created["metadata"]["name"])
-            stack.push_async_callback(world.remove)
-            made.append(Side(world, await stack.enter_async_context(Kubelet(client, world.namespace))))
+            scratch = ScratchNamespace(client, created["metadata"]["name"])
+            stack.push_async_callback(scratch.remove)
+            made.append(Side(scratch, await stack.enter_async_context(Kubelet(client, scratch.namespace))))
         yield made
 
 

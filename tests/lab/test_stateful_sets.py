@@ -8,7 +8,7 @@ import pytest
 
 from lab.kube_client import KubeClient
 from tests.support.lab.kubelet import Kubelet
-from tests.support.lab.world import World, is_ready, revision_of, uid_of
+from tests.support.lab.scratch_namespace import ScratchNamespace, is_ready, revision_of, uid_of
 
 Json = dict[str, Any]
 CLAIM = {
@@ -21,23 +21,23 @@ CLAIM = {
 }
 
 
-async def test_ordered_ready_creates_one_after_another(world: World, kubelet: Kubelet) -> None:
+async def test_ordered_ready_creates_one_after_another(scratch: ScratchNamespace, kubelet: Kubelet) -> None:
     kubelet.unready.add("etcd-0")
-    await world.stateful_set()
-    await world.until_pods(lambda pods: "etcd-0" in pods)
-    assert list(await world.settled()) == ["etcd-0"]
+    await scratch.stateful_set()
+    await scratch.until_pods(lambda pods: "etcd-0" in pods)
+    assert list(await scratch.settled()) == ["etcd-0"]
     await kubelet.heal("etcd-0")
-    await world.until_pods(lambda pods: len(pods) == 3)
+    await scratch.until_pods(lambda pods: len(pods) == 3)
 
 
-async def test_parallel_creates_all_at_once(world: World) -> None:
-    await world.stateful_set(podManagementPolicy="Parallel")
-    await world.until_pods(lambda pods: len(pods) == 3)
+async def test_parallel_creates_all_at_once(scratch: ScratchNamespace) -> None:
+    await scratch.stateful_set(podManagementPolicy="Parallel")
+    await scratch.until_pods(lambda pods: len(pods) == 3)
 
 
-async def test_a_pod_of_a_set_has_a_stable_identity(world: World, kubelet: Kubelet) -> None:
-    sts = await world.stateful_set(replicas=1)
-    pods = await world.until_pods(lambda pods: "etcd-0" in pods)
+async def test_a_pod_of_a_set_has_a_stable_identity(scratch: ScratchNamespace, kubelet: Kubelet) -> None:
+    sts = await scratch.stateful_set(replicas=1)
+    pods = await scratch.until_pods(lambda pods: "etcd-0" in pods)
     pod = pods["etcd-0"]
     assert pod["spec"]["hostname"] == "etcd-0"
     assert pod["spec"]["subdomain"] == "etcd"
@@ -49,58 +49,60 @@ async def test_a_pod_of_a_set_has_a_stable_identity(world: World, kubelet: Kubel
 
 
 async def test_scaling_down_takes_the_highest_first_and_up_brings_it_back(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    before = await world.running_set()
-    await client.patch("statefulsets", "etcd", {"spec": {"replicas": 1}}, world.namespace)
-    after = await world.until_pods(lambda pods: len(pods) == 1)
+    before = await scratch.running_set()
+    await client.patch("statefulsets", "etcd", {"spec": {"replicas": 1}}, scratch.namespace)
+    after = await scratch.until_pods(lambda pods: len(pods) == 1)
     assert uid_of(after["etcd-0"]) == uid_of(before["etcd-0"])
-    await client.patch("statefulsets", "etcd", {"spec": {"replicas": 2}}, world.namespace)
-    await world.until_pods(lambda pods: len(pods) == 2)
+    await client.patch("statefulsets", "etcd", {"spec": {"replicas": 2}}, scratch.namespace)
+    await scratch.until_pods(lambda pods: len(pods) == 2)
 
 
 async def test_a_deleted_pod_comes_back_under_its_name_as_another(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    before = await world.running_set()
-    await client.delete("pods", "etcd-1", world.namespace)
-    after = await world.until_replaced("etcd-1", before)
+    before = await scratch.running_set()
+    await client.delete("pods", "etcd-1", scratch.namespace)
+    after = await scratch.until_replaced("etcd-1", before)
     assert revision_of(after) == revision_of(before["etcd-1"])
 
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
 async def test_a_pod_that_has_ended_is_replaced(
-    world: World, client: KubeClient, kubelet: Kubelet, phase: str
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, phase: str
 ) -> None:
     """A permanently removed etcd member exits 0; with restartPolicy Always only a kubelet could say so."""
-    before = await world.running_set()
-    await client.patch("pods", "etcd-1", {"status": {"phase": phase}}, world.namespace, subresource="status")
-    await world.until_replaced("etcd-1", before)
+    before = await scratch.running_set()
+    await client.patch(
+        "pods", "etcd-1", {"status": {"phase": phase}}, scratch.namespace, subresource="status"
+    )
+    await scratch.until_replaced("etcd-1", before)
 
 
 async def test_ordered_ready_creates_nothing_behind_a_pod_that_is_not_ready(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    before = await world.running_set()
+    before = await scratch.running_set()
     await kubelet.fail("etcd-0")
-    await client.delete("pods", "etcd-2", world.namespace)
-    await world.until_gone("pods", "etcd-2", uid_of(before["etcd-2"]))
-    assert sorted(await world.settled()) == ["etcd-0", "etcd-1"]
+    await client.delete("pods", "etcd-2", scratch.namespace)
+    await scratch.until_gone("pods", "etcd-2", uid_of(before["etcd-2"]))
+    assert sorted(await scratch.settled()) == ["etcd-0", "etcd-1"]
 
 
 async def test_parallel_creates_behind_a_pod_that_is_not_ready(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    before = await world.running_set(podManagementPolicy="Parallel")
+    before = await scratch.running_set(podManagementPolicy="Parallel")
     await kubelet.fail("etcd-0")
-    await client.delete("pods", "etcd-2", world.namespace)
-    await world.until_replaced("etcd-2", before)
+    await client.delete("pods", "etcd-2", scratch.namespace)
+    await scratch.until_replaced("etcd-2", before)
 
 
-async def test_the_status_counts(world: World, kubelet: Kubelet) -> None:
-    await world.running_set()
+async def test_the_status_counts(scratch: ScratchNamespace, kubelet: Kubelet) -> None:
+    await scratch.running_set()
     await kubelet.fail("etcd-2")
-    sts = await world.until(lambda sts: sts["status"].get("readyReplicas") == 2, "statefulsets", "etcd")
+    sts = await scratch.until(lambda sts: sts["status"].get("readyReplicas") == 2, "statefulsets", "etcd")
     status = sts["status"]
     counts = {
         name: status[name] for name in ("replicas", "availableReplicas", "currentReplicas", "updatedReplicas")
@@ -110,70 +112,72 @@ async def test_the_status_counts(world: World, kubelet: Kubelet) -> None:
     assert status["observedGeneration"] == sts["metadata"]["generation"]
 
 
-async def test_equal_templates_share_a_revision(world: World, client: KubeClient) -> None:
+async def test_equal_templates_share_a_revision(scratch: ScratchNamespace, client: KubeClient) -> None:
     """Flag there and back: the pods that were never restarted match the template again."""
-    await world.stateful_set(replicas=0)
-    first = (await world.until(has_revisions, "statefulsets", "etcd"))["status"]["updateRevision"]
-    there = await world.set_flag("existing")
-    changed = await world.until(observes(there), "statefulsets", "etcd")
+    await scratch.stateful_set(replicas=0)
+    first = (await scratch.until(has_revisions, "statefulsets", "etcd"))["status"]["updateRevision"]
+    there = await scratch.set_flag("existing")
+    changed = await scratch.until(observes(there), "statefulsets", "etcd")
     assert changed["status"]["updateRevision"] != first
-    back = await world.set_flag("new")
-    again = await world.until(observes(back), "statefulsets", "etcd")
+    back = await scratch.set_flag("new")
+    again = await scratch.until(observes(back), "statefulsets", "etcd")
     assert again["status"]["updateRevision"] == first
-    revisions = await client.list("controllerrevisions", world.namespace)
+    revisions = await client.list("controllerrevisions", scratch.namespace)
     assert sorted(found["revision"] for found in revisions) == [2, 3]
 
 
-async def test_labels_and_strategy_are_no_revision(world: World, client: KubeClient) -> None:
-    await world.stateful_set(replicas=0)
-    await world.until(has_revisions, "statefulsets", "etcd")
+async def test_labels_and_strategy_are_no_revision(scratch: ScratchNamespace, client: KubeClient) -> None:
+    await scratch.stateful_set(replicas=0)
+    await scratch.until(has_revisions, "statefulsets", "etcd")
     patch: Json = {"metadata": {"labels": {"a": "b"}}, "spec": {"updateStrategy": {"type": "OnDelete"}}}
     patch["spec"]["updateStrategy"]["rollingUpdate"] = None
-    changed = await client.patch("statefulsets", "etcd", patch, world.namespace)
-    await world.until(observes(changed), "statefulsets", "etcd")
-    assert len(await client.list("controllerrevisions", world.namespace)) == 1
+    changed = await client.patch("statefulsets", "etcd", patch, scratch.namespace)
+    await scratch.until(observes(changed), "statefulsets", "etcd")
+    assert len(await client.list("controllerrevisions", scratch.namespace)) == 1
 
 
-async def test_a_set_makes_claims_and_leaves_them(world: World, client: KubeClient, kubelet: Kubelet) -> None:
-    await world.stateful_set(replicas=1, volumeClaimTemplates=[CLAIM])
-    await world.until_pods(lambda pods: "etcd-0" in pods)
-    claim = await world.get("persistentvolumeclaims", "data-etcd-0")
-    volume = (await world.get("pods", "etcd-0"))["spec"]["volumes"][0]
+async def test_a_set_makes_claims_and_leaves_them(
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
+) -> None:
+    await scratch.stateful_set(replicas=1, volumeClaimTemplates=[CLAIM])
+    await scratch.until_pods(lambda pods: "etcd-0" in pods)
+    claim = await scratch.get("persistentvolumeclaims", "data-etcd-0")
+    volume = (await scratch.get("pods", "etcd-0"))["spec"]["volumes"][0]
     assert volume == {"name": "data", "persistentVolumeClaim": {"claimName": "data-etcd-0"}}
-    await client.delete("statefulsets", "etcd", world.namespace)
-    await world.until_no_pods()
-    assert uid_of(await world.get("persistentvolumeclaims", "data-etcd-0")) == uid_of(claim)
+    await client.delete("statefulsets", "etcd", scratch.namespace)
+    await scratch.until_no_pods()
+    assert uid_of(await scratch.get("persistentvolumeclaims", "data-etcd-0")) == uid_of(claim)
 
 
 async def test_no_pod_is_made_for_a_claim_that_is_being_deleted(
-    world: World, client: KubeClient, kubelet: Kubelet
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    await world.stateful_set(replicas=1, volumeClaimTemplates=[CLAIM])
-    await world.until_pods(lambda pods: "etcd-0" in pods)
+    await scratch.stateful_set(replicas=1, volumeClaimTemplates=[CLAIM])
+    await scratch.until_pods(lambda pods: "etcd-0" in pods)
     held: Json = {"metadata": {"finalizers": ["example.com/held"]}}
-    claim = await client.patch("persistentvolumeclaims", "data-etcd-0", held, world.namespace)
-    await client.delete("persistentvolumeclaims", "data-etcd-0", world.namespace)
-    await client.delete("pods", "etcd-0", world.namespace)
-    await world.until_event("FailedCreate", "etcd")
-    assert await world.settled() == {}
+    claim = await client.patch("persistentvolumeclaims", "data-etcd-0", held, scratch.namespace)
+    await client.delete("persistentvolumeclaims", "data-etcd-0", scratch.namespace)
+    await client.delete("pods", "etcd-0", scratch.namespace)
+    await scratch.until_event("FailedCreate", "etcd")
+    assert await scratch.settled() == {}
     await client.patch(
-        "persistentvolumeclaims", "data-etcd-0", {"metadata": {"finalizers": None}}, world.namespace
+        "persistentvolumeclaims", "data-etcd-0", {"metadata": {"finalizers": None}}, scratch.namespace
     )
-    await world.until_pods(lambda pods: "etcd-0" in pods, within=60)
-    assert uid_of(await world.get("persistentvolumeclaims", "data-etcd-0")) != uid_of(claim)
+    await scratch.until_pods(lambda pods: "etcd-0" in pods, within=60)
+    assert uid_of(await scratch.get("persistentvolumeclaims", "data-etcd-0")) != uid_of(claim)
 
 
-async def test_pods_are_told_of_in_events(world: World, client: KubeClient) -> None:
-    await world.stateful_set(replicas=1)
-    await world.until_pods(lambda pods: "etcd-0" in pods)
-    event = await world.until_event("SuccessfulCreate", "etcd")
+async def test_pods_are_told_of_in_events(scratch: ScratchNamespace, client: KubeClient) -> None:
+    await scratch.stateful_set(replicas=1)
+    await scratch.until_pods(lambda pods: "etcd-0" in pods)
+    event = await scratch.until_event("SuccessfulCreate", "etcd")
     assert event["message"] == "create Pod etcd-0 in StatefulSet etcd successful"
 
 
-async def test_min_ready_seconds_delay_what_comes_next(world: World, kubelet: Kubelet) -> None:
-    await world.stateful_set(replicas=2, minReadySeconds=1)
-    first = (await world.until_pods(lambda pods: "etcd-0" in pods and is_ready(pods["etcd-0"])))["etcd-0"]
-    second = (await world.until_pods(lambda pods: "etcd-1" in pods))["etcd-1"]
+async def test_min_ready_seconds_delay_what_comes_next(scratch: ScratchNamespace, kubelet: Kubelet) -> None:
+    await scratch.stateful_set(replicas=2, minReadySeconds=1)
+    first = (await scratch.until_pods(lambda pods: "etcd-0" in pods and is_ready(pods["etcd-0"])))["etcd-0"]
+    second = (await scratch.until_pods(lambda pods: "etcd-1" in pods))["etcd-1"]
     ready_since = next(found for found in first["status"]["conditions"] if found["type"] == "Ready")
     created = second["metadata"]["creationTimestamp"]
     assert created > first["metadata"]["creationTimestamp"], ready_since

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from lab.kube_client import KubeClient
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 Json = dict[str, Any]
 
@@ -14,9 +14,11 @@ def is_bound(obj: Json) -> bool:
     return bool(obj["status"].get("phase") == "Bound")
 
 
-async def test_a_volume_that_names_its_claim_is_bound_to_it(world: World, client: KubeClient) -> None:
-    name = await world.volume("data", "somewhere")
-    claim = await world.get("persistentvolumeclaims", "data")
+async def test_a_volume_that_names_its_claim_is_bound_to_it(
+    scratch: ScratchNamespace, client: KubeClient
+) -> None:
+    name = await scratch.volume("data", "somewhere")
+    claim = await scratch.get("persistentvolumeclaims", "data")
     assert claim["spec"]["volumeName"] == name
     assert claim["status"]["capacity"] == {"storage": "1Gi"}
     volume = await client.get("persistentvolumes", name)
@@ -25,44 +27,44 @@ async def test_a_volume_that_names_its_claim_is_bound_to_it(world: World, client
 
 
 async def test_a_claim_takes_the_smallest_volume_that_is_large_enough(
-    world: World, client: KubeClient
+    scratch: ScratchNamespace, client: KubeClient
 ) -> None:
-    kind = world.unique("class")
+    kind = scratch.unique("class")
     sizes = {"512Mi": "", "2Gi": "", "4Gi": ""}
     for size in sizes:
-        sizes[size] = await world.volume(None, "somewhere", size=size, kind=kind)
-    await world.create("persistentvolumeclaims", world.claim("data", kind=kind))
-    claim = await world.until(is_bound, "persistentvolumeclaims", "data")
+        sizes[size] = await scratch.volume(None, "somewhere", size=size, kind=kind)
+    await scratch.create("persistentvolumeclaims", scratch.claim("data", kind=kind))
+    claim = await scratch.until(is_bound, "persistentvolumeclaims", "data")
     assert claim["spec"]["volumeName"] == sizes["2Gi"]
 
 
-async def test_a_claim_can_name_its_volume(world: World) -> None:
-    kind = world.unique("class")
-    await world.volume(None, "somewhere", size="1Gi", kind=kind)
-    wanted = await world.volume(None, "somewhere", size="8Gi", kind=kind)
-    body = world.claim("data", kind=kind)
+async def test_a_claim_can_name_its_volume(scratch: ScratchNamespace) -> None:
+    kind = scratch.unique("class")
+    await scratch.volume(None, "somewhere", size="1Gi", kind=kind)
+    wanted = await scratch.volume(None, "somewhere", size="8Gi", kind=kind)
+    body = scratch.claim("data", kind=kind)
     body["spec"]["volumeName"] = wanted
-    await world.create("persistentvolumeclaims", body)
-    claim = await world.until(is_bound, "persistentvolumeclaims", "data")
+    await scratch.create("persistentvolumeclaims", body)
+    claim = await scratch.until(is_bound, "persistentvolumeclaims", "data")
     assert claim["spec"]["volumeName"] == wanted
 
 
 async def test_a_volume_whose_claim_is_gone_is_released_and_not_given_to_another(
-    world: World, client: KubeClient
+    scratch: ScratchNamespace, client: KubeClient
 ) -> None:
-    name = await world.volume("data", "somewhere")
-    await client.delete("persistentvolumeclaims", "data", world.namespace)
-    await world.until(
+    name = await scratch.volume("data", "somewhere")
+    await client.delete("persistentvolumeclaims", "data", scratch.namespace)
+    await scratch.until(
         lambda volume: volume["status"]["phase"] == "Released", "persistentvolumes", name, namespace=""
     )
-    created = await world.create("persistentvolumeclaims", world.claim("data"))
+    created = await scratch.create("persistentvolumeclaims", scratch.claim("data"))
     assert created["status"]["phase"] == "Pending"
 
 
-async def test_a_volume_in_use_outlives_its_deletion(world: World, client: KubeClient) -> None:
-    name = await world.volume("data", "somewhere")
+async def test_a_volume_in_use_outlives_its_deletion(scratch: ScratchNamespace, client: KubeClient) -> None:
+    name = await scratch.volume("data", "somewhere")
     await client.delete("persistentvolumes", name)
     volume = await client.get("persistentvolumes", name)
     assert volume["metadata"]["deletionTimestamp"]
-    await client.delete("persistentvolumeclaims", "data", world.namespace)
-    await world.until_gone("persistentvolumes", name, volume["metadata"]["uid"], namespace="")
+    await client.delete("persistentvolumeclaims", "data", scratch.namespace)
+    await scratch.until_gone("persistentvolumes", name, volume["metadata"]["uid"], namespace="")

@@ -11,12 +11,12 @@ IN_NAMESPACE = ("pods", "events", "statefulsets", "controllerrevisions", "persis
 QUESTIONS = ("endpoint status", "endpoint hashkv", "alarm list", "member list")
 
 
-async def save_evidence(stage, folder, namespace=NAMESPACE):
+async def save_evidence(product, folder, namespace=NAMESPACE):
     """One file for each answer; a request that fails leaves FAILED and its error instead."""
     folder.mkdir(parents=True, exist_ok=True)
 
     async def save(file, path, **query):
-        async with stage.kube.session.get(stage.kube.server + path, params=query) as response:
+        async with product.kube.session.get(product.kube.server + path, params=query) as response:
             text = await response.text()
         if not response.ok:
             text = f"FAILED {response.status}\n{text}"
@@ -27,7 +27,7 @@ async def save_evidence(stage, folder, namespace=NAMESPACE):
     async def ask(pod, question):
         words = (*question.split(), "--write-out=json", "--command-timeout=3s")
         try:
-            text = await stage.etcdctl(*words, member=pod)
+            text = await product.backend.etcdctl(*words, member=pod)
         except KubectlError as error:
             text = f"FAILED\n{error}"
         (folder / f"{pod}.{question.replace(' ', '-')}.json").write_text(text)
@@ -37,9 +37,11 @@ async def save_evidence(stage, folder, namespace=NAMESPACE):
     paths["resourcequotas"] = f"/api/v1/namespaces/{namespace}/resourcequotas"
     paths["namespace"] = path_of("namespaces", namespace)
     answers = [save(f"{name}.json", path) for name, path in paths.items()]
-    for pod in await stage.kube.list("pods", namespace):
+    for pod in await product.kube.list("pods", namespace):
         name = pod["metadata"]["name"]
-        if namespace == NAMESPACE and name not in stage.shape.replicas(stage.options.members):
+        if namespace == NAMESPACE and name not in product.backend.shape.replicas(
+            product.backend.options.members
+        ):
             continue
         log = path_of("pods", name, namespace, "log")
         answers.append(save(f"{name}.log", log, tailLines="200"))

@@ -7,7 +7,7 @@ from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
 from tests.nodes.causes import status_of
 from tests.nodes.situation import Situation
-from tests.nodes.stage import CONTAINER, FAILED, eventually, setting
+from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, setting
 
 OTHERS = ("kube-etcd-0", "kube-etcd-2")
 POD = "/spec/template/spec"
@@ -21,12 +21,12 @@ def flag(text):
     return setting(f"{CONTAINER}/args/-", text)
 
 
-async def edit_template(stage, *operations):
+async def edit_template(product, *operations):
     """Edit the template without restarting a pod, and wait until the controller has seen the edit."""
-    await stage.patch([ON_DELETE, *operations])
+    await product.backend.patch([ON_DELETE, *operations])
 
     async def is_observed():
-        found = await stage.kube.get("statefulsets", "kube-etcd", NAMESPACE)
+        found = await product.kube.get("statefulsets", "kube-etcd", NAMESPACE)
         return found["status"]["observedGeneration"] == found["metadata"]["generation"]
 
     await eventually(is_observed, "the controller to see the template")
@@ -35,28 +35,28 @@ async def edit_template(stage, *operations):
 def recreated_with(*operations, until="CrashLoopBackOff"):
     """Only the failed member's pod gets the edited template; its data stays intact."""
 
-    async def produce(stage):
-        await edit_template(stage, *operations)
-        await stage.delete_pod()
-        await stage.until_waiting(until)
+    async def produce(product):
+        await edit_template(product, *operations)
+        await product.backend.delete_pod()
+        await product.backend.until_waiting(until)
 
     return produce
 
 
 def until_event(reason, *operations):
-    async def produce(stage):
-        await edit_template(stage, *operations)
-        await stage.delete_pod()
+    async def produce(product):
+        await edit_template(product, *operations)
+        await product.backend.delete_pod()
         fields = f"--field-selector=involvedObject.name={FAILED},reason={reason}"
         await eventually(
-            lambda: stage.kubectl("get", "events", fields, "--output=name"), f"an Event {reason}"
+            lambda: product.backend.kubectl("get", "events", fields, "--output=name"), f"an Event {reason}"
         )
 
     return produce
 
 
 def damaged(fault):
-    return lambda stage: stage.damage(fault=fault)
+    return lambda product: product.backend.damage(fault=fault)
 
 
 out_of_memory = recreated_with(setting(f"{CONTAINER}/resources", {"limits": {"memory": "12Mi"}}))
@@ -69,111 +69,117 @@ killed_by_a_probe = recreated_with(
 )
 
 
-async def volume_is_read_only(stage):
-    async with stage.without_pod():
-        await stage.shrink_volume()
-        await stage.on_volume('mount -o remount,ro "$PWD"')
-    await stage.until_waiting("CrashLoopBackOff")
+async def volume_is_read_only(product):
+    async with product.backend.without_pod():
+        await product.backend.shrink_volume()
+        await product.backend.on_volume('mount -o remount,ro "$PWD"')
+    await product.backend.until_waiting("CrashLoopBackOff")
 
 
-async def intact_on_a_full_volume(stage):
-    async with stage.without_pod():
-        await stage.shrink_volume()
-        await stage.fill_volume()
-    await stage.until_waiting("CrashLoopBackOff")
+async def intact_on_a_full_volume(product):
+    async with product.backend.without_pod():
+        await product.backend.shrink_volume()
+        await product.backend.fill_volume()
+    await product.backend.until_waiting("CrashLoopBackOff")
 
 
-async def cut_off_and_restarted(stage):
+async def cut_off_and_restarted(product):
     """A member that starts without its peers serves no client, so it looks like one that hangs."""
-    await stage.cut_off_from_peers()
-    await stage.lab.signal_member(FAILED, "kill")
+    await product.backend.cut_off_from_peers()
+    await product.lab.signal_member(FAILED, "kill")
 
     def runs_again(pod):
         (status,) = pod["status"]["containerStatuses"]
         return status["restartCount"] and "running" in status["state"]
 
-    await stage.until_pod(runs_again)
+    await product.backend.until_pod(runs_again)
 
 
-async def has_other_data(stage):
+async def has_other_data(product):
     """A value in the database has changed on the disk; etcd notices nothing, and the pod is Ready."""
-    await stage.etcdctl("put", "key", "original-value")
-    await eventually(lambda: stage.etcdctl("get", "key", member=FAILED), "the value to arrive")
-    await stage.etcdctl("defrag", member=FAILED)  # commits the value to the file
-    async with stage.without_pod():
-        await stage.on_volume("sed -i s/original-value/tampered-value/g member/snap/db")
-    await stage.until_pod(is_ready)
-    assert "tampered-value" in await eventually(lambda: stage.etcdctl("get", "key", member=FAILED), "a read")
+    await product.backend.etcdctl("put", "key", "original-value")
+    await eventually(lambda: product.backend.etcdctl("get", "key", member=FAILED), "the value to arrive")
+    await product.backend.etcdctl("defrag", member=FAILED)  # commits the value to the file
+    async with product.backend.without_pod():
+        await product.backend.on_volume("sed -i s/original-value/tampered-value/g member/snap/db")
+    await product.backend.until_pod(is_ready)
+    assert "tampered-value" in await eventually(
+        lambda: product.backend.etcdctl("get", "key", member=FAILED), "a read"
+    )
 
 
-async def leads_with_other_data(stage):
-    await has_other_data(stage)
-    own, pods = await stage.member_id(), [f"kube-etcd-{ordinal}" for ordinal in range(3)]
-    statuses = {pod: await status_of(stage, pod) for pod in pods}
+async def leads_with_other_data(product):
+    await has_other_data(product)
+    own, pods = await product.backend.member_id(), [f"kube-etcd-{ordinal}" for ordinal in range(3)]
+    statuses = {pod: await status_of(product, pod) for pod in pods}
     leader = next(
         pod for pod, status in statuses.items() if status["leader"] == status["header"]["member_id"]
     )
-    await stage.etcdctl("move-leader", own, member=leader)
+    await product.backend.etcdctl("move-leader", own, member=leader)
 
 
 @asynccontextmanager
-async def started_once_with(stage, *flags):
+async def started_once_with(product, *flags):
     """The pod that is created within the block has these flags; afterwards the template is as before."""
-    template = (await stage.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["template"]
-    await edit_template(stage, *map(flag, flags))
-    async with stage.without_pod():
+    template = (await product.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["template"]
+    await edit_template(product, *map(flag, flags))
+    async with product.backend.without_pod():
         yield
-    await stage.until_pod(is_ready)
-    await edit_template(stage, setting("/spec/template", template))
+    await product.backend.until_pod(is_ready)
+    await edit_template(product, setting("/spec/template", template))
 
     async def leads_itself():
-        status = await status_of(stage, FAILED)
+        status = await status_of(product, FAILED)
         return status.get("leader") == status["header"]["member_id"]
 
     await eventually(leads_itself, "the member to lead a cluster of its own")
 
 
-async def bootstrapped_its_own_cluster(stage):
-    await stage.etcdctl("put", "key", "value")
-    async with started_once_with(stage, f"--initial-cluster={FAILED}=https://{FAILED}.kube-etcd:2380"):
-        await stage.on_volume("rm -r member")
+async def bootstrapped_its_own_cluster(product):
+    await product.backend.etcdctl("put", "key", "value")
+    async with started_once_with(product, f"--initial-cluster={FAILED}=https://{FAILED}.kube-etcd:2380"):
+        await product.backend.on_volume("rm -r member")
 
 
-async def forced_a_new_cluster(stage):
+async def forced_a_new_cluster(product):
     """The member has removed the other two from its list and tells them so, whereupon they stop."""
-    async with started_once_with(stage, "--force-new-cluster"):
+    async with started_once_with(product, "--force-new-cluster"):
         pass
     for other in OTHERS:
-        await stage.until_waiting("CrashLoopBackOff", other)
+        await product.backend.until_waiting("CrashLoopBackOff", other)
 
 
-async def own_cluster_has_more_data(stage):
+async def own_cluster_has_more_data(product):
     """As if the other two had been wiped, and had formed an empty cluster."""
-    await bootstrapped_its_own_cluster(stage)
+    await bootstrapped_its_own_cluster(product)
     for value in "123":
-        await stage.etcdctl("put", "key", value, member=FAILED)
+        await product.backend.etcdctl("put", "key", value, member=FAILED)
 
 
-async def removed_by_hand(stage):
-    removal = ("member", "remove", await stage.member_id())
-    await eventually(lambda: stage.etcdctl(*removal), "the removal")
-    await stage.until_waiting("CrashLoopBackOff")
+async def removed_by_hand(product):
+    removal = ("member", "remove", await product.backend.member_id())
+    await eventually(lambda: product.backend.etcdctl(*removal), "the removal")
+    await product.backend.until_waiting("CrashLoopBackOff")
 
 
-async def database_is_full(stage):
-    alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str(int(await stage.member_id(), 16))}
-    await stage.lab.call_etcd("kube-etcd-0", "maintenance/alarm", alarm)
+async def database_is_full(product):
+    alarm = {
+        "action": "ACTIVATE",
+        "alarm": "NOSPACE",
+        "memberID": str(int(await product.backend.member_id(), 16)),
+    }
+    await product.lab.call_etcd("kube-etcd-0", "maintenance/alarm", alarm)
 
 
-async def two_are_damaged(stage):
-    await stage.damage()
-    await stage.damage("kube-etcd-2")
+async def two_are_damaged(product):
+    await product.backend.damage()
+    await product.backend.damage("kube-etcd-2")
 
 
-async def node_is_cordoned(stage):
-    await stage.kubectl("cordon", node_of(FAILED))
-    await stage.delete_pod()
-    await stage.until_pod(lambda pod: pod["status"].get("conditions"))
+async def node_is_cordoned(product):
+    await product.backend.kubectl("cordon", node_of(FAILED))
+    await product.backend.delete_pod()
+    await product.backend.until_pod(lambda pod: pod["status"].get("conditions"))
 
 
 def refused(name, produce, *words, **more):

@@ -14,9 +14,9 @@ from lab.fixture.names import NAMESPACE
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
 from tests.nodes.evidence import save_evidence
-from tests.nodes.stage import FAILED, POLL, Stage
+from tests.support.backends.real_nodes import FAILED, POLL, cli, reset
 from tests.support.faults.observations import sightings
-from tests.support.scene import WITHIN
+from tests.support.product import WITHIN, ProductHarness
 
 EVIDENCE = "REPLACE_ETCD_TEST_EVIDENCE"
 """A folder in which to save what Kubernetes, etcd and the plan said in each situation."""
@@ -29,7 +29,7 @@ class Situation:
     """One row of `make test-nodes`."""
 
     name: str
-    produce: Callable[[Stage], Awaitable[None]]
+    produce: Callable[[ProductHarness], Awaitable[None]]
     """Brings a healthy user cluster into the situation, and returns only when it has seen that state."""
     verdict: Literal["replaced", "refused"] | None = None
     """None: any verdict that keeps the promise."""
@@ -71,33 +71,33 @@ class Played:
         return self.plan.strip().partition("\n")[0]
 
 
-async def produce(stage, situation):
+async def produce(product, situation):
     """Bring a new user cluster into the situation."""
-    await stage.reset(situation.cluster)
+    await reset(product, situation.cluster)
     if situation.writes:
-        await stage.lab.start_traffic()
-    await situation.produce(stage)
+        await product.lab.start_traffic()
+    await situation.produce(product)
 
 
-async def play(stage, situation):
+async def play(product, situation):
     """Plan, and replace unless the plan refuses."""
     folder = Path(os.environ[EVIDENCE], situation.name) if EVIDENCE in os.environ else None
     if folder:
-        await save_evidence(stage, folder, situation.user_cluster)
-    code, plan = await stage.cli("plan", "--user-cluster", situation.user_cluster)
+        await save_evidence(product, folder, situation.user_cluster)
+    code, plan = await cli(product, "plan", "--user-cluster", situation.user_cluster)
     if folder:
         (folder / "plan.txt").write_text(plan)
     if code != Exit.OK:
         return Played(plan, "refused" if code == Exit.REFUSED else f"exit code {code}")
-    handle = await stage.scene.start(user_cluster=situation.user_cluster, limits=LIMITS)
+    handle = await product.start(user_cluster=situation.user_cluster, limits=LIMITS)
     async with asyncio.timeout(WITHIN):
         while True:
-            progress = await stage.scene.progress(handle)
+            progress = await product.progress(handle)
             if progress.outcome or progress.waiting_for:
                 break
             await asyncio.sleep(4 * POLL)
     if progress.outcome:
-        await stage.scene.result(handle)
+        await product.result(handle)
     removed = any(step.name == "remove_member" and not step.error for step in progress.steps)
     return Played(plan, str(progress.outcome or "held"), progress.reason, removed)
 

@@ -11,7 +11,7 @@ from lab import judge
 from lab.fixture.names import NAMESPACE, claim_of, node_of
 from lab.fixture.user_cluster import IMAGE
 from lab.real_nodes.models import Image, Reset
-from tests.nodes.stage import CONTAINER, FAILED, eventually, setting
+from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, reset, setting
 from tests.support.faults.observations import sightings
 from tests.support.way_out import carries_out, paste
 
@@ -23,16 +23,16 @@ ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
 STATE = "ETCD_INITIAL_CLUSTER_STATE"
 
 
-async def run(stage, **fields):
-    return await stage.scene.result(await stage.scene.start(**fields))
+async def run(product, **fields):
+    return await product.result(await product.start(**fields))
 
 
-async def refusal(stage, name, words, **fields):
+async def refusal(product, name, words, **fields):
     """Plan until the check refuses with these words: admission and controllers follow a change with a delay."""
     seen = []
 
     async def found():
-        seen[:] = (await run(stage, **{"dry_run": True, **fields})).plan.refusals
+        seen[:] = (await run(product, **{"dry_run": True, **fields})).plan.refusals
         return next((check for check in seen if check.name == name and words in check.evidence), None)
 
     try:
@@ -41,11 +41,11 @@ async def refusal(stage, name, words, **fields):
         raise AssertionError(f"{error}; refusals: {seen}") from None
 
 
-async def until_accepted(stage, **fields):
+async def until_accepted(product, **fields):
     seen = []
 
     async def accepted():
-        seen[:] = (await run(stage, dry_run=True, **fields)).plan.refusals
+        seen[:] = (await run(product, dry_run=True, **fields)).plan.refusals
         return not seen
 
     try:
@@ -54,20 +54,20 @@ async def until_accepted(stage, **fields):
         raise AssertionError(f"{error}; refusals: {seen}") from None
 
 
-async def carry_out(stage, check):
-    await paste(check.commands, stage.lab.kubeconfig, stage.directory)
+async def carry_out(product, check):
+    await paste(check.commands, product.lab.kubeconfig, product.directory)
 
 
-async def begin(stage, cluster=None):
-    await stage.reset(cluster)
-    await stage.lab.start_traffic()
+async def begin(product, cluster=None):
+    await reset(product, cluster)
+    await product.lab.start_traffic()
 
 
-async def assert_replaced(stage):
-    result = await run(stage)
+async def assert_replaced(product):
+    result = await run(product)
     assert result.outcome == "replaced", (result.reason, result.plan.refusals)
-    await stage.lab.stop_traffic()
-    evidence = await stage.lab.evidence()
+    await product.lab.stop_traffic()
+    evidence = await product.lab.evidence()
     assert len(evidence.read) == 3
     assert evidence.acknowledged
     assert not judge.lost_anywhere(evidence.acknowledged, evidence.read)
@@ -76,9 +76,9 @@ async def assert_replaced(stage):
 
 
 def kubectl(*lines):
-    async def change(stage):
+    async def change(product):
         for line in lines:
-            await stage.kubectl(*line.split())
+            await product.backend.kubectl(*line.split())
 
     return change
 
@@ -86,8 +86,8 @@ def kubectl(*lines):
 def template(path, value):
     """Return the change of the template, and the change that undoes it."""
     return (
-        lambda stage: stage.patch([ON_DELETE, setting(path, value)]),
-        lambda stage: stage.patch([{"op": "remove", "path": path}]),
+        lambda product: product.backend.patch([ON_DELETE, setting(path, value)]),
+        lambda product: product.backend.patch([{"op": "remove", "path": path}]),
     )
 
 
@@ -95,7 +95,9 @@ def neighbour(**spec):
     """Return the creation of a pod on the failed member's node, and its deletion."""
     container = {"name": "sleep", "image": IMAGE, "command": ["sleep", "3600"]}
     pod = {"metadata": {"name": "neighbour"}, "spec": {"nodeName": NODE, "containers": [container], **spec}}
-    return (lambda stage: stage.kube.create("pods", pod, NAMESPACE)), kubectl("delete pod neighbour --now")
+    return (lambda product: product.kube.create("pods", pod, NAMESPACE)), kubectl(
+        "delete pod neighbour --now"
+    )
 
 
 @dataclass
@@ -155,52 +157,52 @@ class TestOneDamagedMember:
 
     @pytest_asyncio.fixture(scope="class", loop_scope="module", autouse=True)
     @classmethod
-    async def damaged(cls, stage):
-        await begin(stage)
-        await stage.damage()
+    async def damaged(cls, product):
+        await begin(product)
+        await product.backend.damage()
 
     @pytest.mark.parametrize("name", OBSTACLES)
-    async def test_an_obstacle_is_refused_until_it_is_removed(self, stage, name):
+    async def test_an_obstacle_is_refused_until_it_is_removed(self, product, name):
         obstacle = OBSTACLES[name]
-        await obstacle.produce(stage)
-        check = await refusal(stage, obstacle.check, obstacle.words)
-        await (obstacle.repair(stage) if obstacle.repair else carry_out(stage, check))
-        await until_accepted(stage)
+        await obstacle.produce(product)
+        check = await refusal(product, obstacle.check, obstacle.words)
+        await (obstacle.repair(product) if obstacle.repair else carry_out(product, check))
+        await until_accepted(product)
 
-    async def test_a_full_quota_has_room_for_the_pod_that_takes_the_old_one_s_place(self, stage):
-        count = len(await stage.kube.list("pods", NAMESPACE))
-        await stage.kubectl("create", "quota", "full", f"--hard=pods={count}")
-        await refusal(stage, "admission of the utility Pod", "exceeded quota: full")
-        checks = {check.name: check for check in (await run(stage, dry_run=True)).plan.checks}
+    async def test_a_full_quota_has_room_for_the_pod_that_takes_the_old_one_s_place(self, product):
+        count = len(await product.kube.list("pods", NAMESPACE))
+        await product.backend.kubectl("create", "quota", "full", f"--hard=pods={count}")
+        await refusal(product, "admission of the utility Pod", "exceeded quota: full")
+        checks = {check.name: check for check in (await run(product, dry_run=True)).plan.checks}
         assert checks[ADMISSION].verdict == "ok"
-        await stage.kubectl("delete", "quota", "full")
+        await product.backend.kubectl("delete", "quota", "full")
 
 
-async def test_a_terminating_claim_is_left_only_after_its_member_is_removed(stage):
-    await begin(stage)
-    await stage.damage()
-    old, volume = await stage.member_id(), await stage.volume()
-    await stage.kubectl("delete", "persistentvolumeclaim", claim_of(FAILED), "--wait=false")
-    await carry_out(stage, await refusal(stage, "volume of the new pod", "is being deleted"))
-    assert old not in await stage.etcdctl("member", "list")
-    await stage.until_waiting("CrashLoopBackOff")
-    assert await stage.volume() == volume
-    await assert_replaced(stage)
+async def test_a_terminating_claim_is_left_only_after_its_member_is_removed(product):
+    await begin(product)
+    await product.backend.damage()
+    old, volume = await product.backend.member_id(), await product.backend.volume()
+    await product.backend.kubectl("delete", "persistentvolumeclaim", claim_of(FAILED), "--wait=false")
+    await carry_out(product, await refusal(product, "volume of the new pod", "is being deleted"))
+    assert old not in await product.backend.etcdctl("member", "list")
+    await product.backend.until_waiting("CrashLoopBackOff")
+    assert await product.backend.volume() == volume
+    await assert_replaced(product)
 
 
-async def test_an_image_that_is_always_pulled_is_tried_before_anything_changes(stage):
+async def test_an_image_that_is_always_pulled_is_tried_before_anything_changes(product):
     sidecar = {"name": "sidecar", "image": IMAGE, "command": ["sleep", "3600"], "imagePullPolicy": "Always"}
-    await begin(stage, Reset(patch=[setting(f"{SPEC}/containers/-", sidecar)]))
-    await stage.damage()
-    await stage.lab.withdraw_image(IMAGE)
-    planned = await run(stage, dry_run=True)
+    await begin(product, Reset(patch=[setting(f"{SPEC}/containers/-", sidecar)]))
+    await product.backend.damage()
+    await product.lab.withdraw_image(IMAGE)
+    planned = await run(product, dry_run=True)
     assert planned.outcome == "planned", planned.plan.refusals
     assert any("is pulled for each start" in check.evidence for check in planned.plan.checks)
-    await refusal(stage, "start of the new pod", f"container sidecar ({IMAGE})", dry_run=False)
-    await stage.lab.publish_image(Image(name=IMAGE, etcd=stage.etcd))
-    result = await assert_replaced(stage)
+    await refusal(product, "start of the new pod", f"container sidecar ({IMAGE})", dry_run=False)
+    await product.lab.publish_image(Image(name=IMAGE, etcd=product.backend.etcd))
+    result = await assert_replaced(product)
     assert any("a trial Pod has started" in check.evidence for check in result.plan.checks)
-    assert await stage.kube.list("pods", NAMESPACE, labelSelector="replace-etcd/trial") == []
+    assert await product.kube.list("pods", NAMESPACE, labelSelector="replace-etcd/trial") == []
 
 
 def chart(image, *, state_in_config_map=False):
@@ -255,36 +257,42 @@ exec etcd
 
 @carries_out("preflight.stateful_set.image_scripts._set")
 @pytest.mark.parametrize("kind", ["plain", "state-in-config-map", "entrypoint-adds"])
-async def test_a_chart_with_the_state_new_keeps_its_member(stage, kind):
-    await stage.reset()
+async def test_a_chart_with_the_state_new_keeps_its_member(product, kind):
+    await reset(product)
     image, entrypoint, script = (
         IMAGE,
         "/opt/bitnami/scripts/etcd/entrypoint.sh",
-        stage.directory / "entrypoint",
+        product.directory / "entrypoint",
     )
     if kind == "entrypoint-adds":
         image = "charts.example/etcd:old"
         script.write_text(ADDS_ONLY_IF_EXISTING)
         script.chmod(0o755)
-        built = Image(name=image, etcd=stage.etcd, files={entrypoint: script}, entrypoint=[entrypoint])
-        await stage.lab.publish_image(built)
-    await stage.apply(chart(image, state_in_config_map=kind == "state-in-config-map"), "vault")
+        built = Image(
+            name=image, etcd=product.backend.etcd, files={entrypoint: script}, entrypoint=[entrypoint]
+        )
+        await product.lab.publish_image(built)
+    await product.backend.apply(chart(image, state_in_config_map=kind == "state-in-config-map"), "vault")
 
     def etcdctl(pod, *words):
-        return stage.kubectl("exec", "--namespace=vault", pod, "--", "etcdctl", *words)
+        return product.backend.kubectl("exec", "--namespace=vault", pod, "--", "etcdctl", *words)
 
     for pod in ("vault-0", "vault-1", "vault-2"):
         await eventually(lambda pod=pod: etcdctl(pod, "put", "key", "kept"), f"a write through {pod}")
-    await stage.lab.destroy_other(
+    await product.lab.destroy_other(
         "vault", "vault-1", container="etcd", directory="/disk/db", fault="corrupt-wal"
     )
-    await stage.until_waiting("CrashLoopBackOff", "vault-1", "vault")
-    survivors = [(await stage.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")]
+    await product.backend.until_waiting("CrashLoopBackOff", "vault-1", "vault")
+    survivors = [
+        (await product.backend.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")
+    ]
     if kind == "entrypoint-adds":
-        check = await refusal(stage, "scripts of the image", f"{STATE}=existing", user_cluster="vault")
-        await carry_out(stage, check)
-    result = await run(stage, user_cluster="vault")
+        check = await refusal(product, "scripts of the image", f"{STATE}=existing", user_cluster="vault")
+        await carry_out(product, check)
+    result = await run(product, user_cluster="vault")
     assert result.outcome == "replaced", (result.reason, result.plan.refusals)
     assert result.plan.target.joins_by_itself is (kind == "entrypoint-adds")
     assert "kept" in await etcdctl("vault-1", "get", "key", "--consistency=s")
-    assert survivors == [(await stage.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")]
+    assert survivors == [
+        (await product.backend.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")
+    ]

@@ -8,7 +8,7 @@ from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
 from tests.nodes.causes import scaled_to_two
 from tests.nodes.situation import Played, Situation, broken_promises, play, produce
-from tests.nodes.stage import CONTAINER, eventually, setting
+from tests.support.backends.real_nodes import CONTAINER, cli, eventually, setting
 from tests.support.meddling import into_the_drain, let_it_drain
 from tests.support.way_out import carries_out, command_lines, paste
 
@@ -33,22 +33,22 @@ def damage_shows_at(ordinal, policy, *patch, name=""):
     """The log is damaged under the running member, and a rolling restart gets as far as that member."""
     failed = f"kube-etcd-{ordinal}"
 
-    async def rolling_restart(stage):
-        await stage.on_volume(OVERWRITE_LOG, failed)
-        await stage.kubectl("rollout", "restart", "statefulset/kube-etcd")
-        await stage.until_waiting("CrashLoopBackOff", failed)
+    async def rolling_restart(product):
+        await product.backend.on_volume(OVERWRITE_LOG, failed)
+        await product.backend.kubectl("rollout", "restart", "statefulset/kube-etcd")
+        await product.backend.until_waiting("CrashLoopBackOff", failed)
 
     return Situation(
         name or f"{policy}-{ordinal}", rolling_restart, cluster=cluster(policy, *patch), failed=failed
     )
 
 
-async def first_member_fails_in_the_middle(stage):
+async def first_member_fails_in_the_middle(product):
     """Only kube-etcd-2 has the new template; `OrderedReady` goes no further while kube-etcd-0 is down."""
-    await stage.kubectl("rollout", "restart", "statefulset/kube-etcd")
-    await stage.rolled_out()
-    await stage.damage("kube-etcd-0")
-    await stage.patch([partition(0)])
+    await product.backend.kubectl("rollout", "restart", "statefulset/kube-etcd")
+    await product.backend.rolled_out()
+    await product.backend.damage("kube-etcd-0")
+    await product.backend.patch([partition(0)])
 
 
 STANDING = [
@@ -67,69 +67,71 @@ NOTHING_LEFT_TO_ROLL = [
 ]
 
 
-async def strategy_of(stage):
-    return (await stage.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["updateStrategy"]
+async def strategy_of(product):
+    return (await product.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["updateStrategy"]
 
 
-async def assert_promises_kept(stage, situation, played, before):
-    await stage.lab.stop_traffic()
-    assert broken_promises(situation, played, before, await stage.lab.evidence()) == []
+async def assert_promises_kept(product, situation, played, before):
+    await product.lab.stop_traffic()
+    assert broken_promises(situation, played, before, await product.lab.evidence()) == []
 
 
 @carries_out("kubernetes.edits.stateful_set.way_to_roll_out")
 @pytest.mark.parametrize("situation", STANDING, ids=lambda each: each.name)
-async def test_the_member_is_replaced_and_the_result_continues_the_rollout(stage, situation):
-    await produce(stage, situation)
-    before, strategy = await stage.lab.evidence(), await strategy_of(stage)
-    played = await play(stage, situation)
+async def test_the_member_is_replaced_and_the_result_continues_the_rollout(product, situation):
+    await produce(product, situation)
+    before, strategy = await product.lab.evidence(), await strategy_of(product)
+    played = await play(product, situation)
     assert played.verdict == "replaced", played.reason or played.plan
     assert f"the rollout stands at {situation.failed}" in played.plan
-    assert await strategy_of(stage) == ON_DELETE
-    await assert_promises_kept(stage, situation, played, before)
+    assert await strategy_of(product) == ON_DELETE
+    await assert_promises_kept(product, situation, played, before)
 
-    _, status = await stage.cli("status", NAMESPACE)
+    _, status = await cli(product, "status", NAMESPACE)
     (command,) = [line.strip() for line in status.splitlines() if line.strip().startswith("kubectl ")]
-    await paste([command], stage.lab.kubeconfig, stage.directory)
-    await stage.rolled_out()
-    assert await strategy_of(stage) == strategy
+    await paste([command], product.lab.kubeconfig, product.directory)
+    await product.backend.rolled_out()
+    assert await strategy_of(product) == strategy
 
 
 @pytest.mark.parametrize("situation", NOTHING_LEFT_TO_ROLL, ids=lambda each: each.name)
-async def test_the_strategy_is_restored_where_that_restarts_no_pod(stage, situation):
-    await produce(stage, situation)
-    before, strategy = await stage.lab.evidence(), await strategy_of(stage)
-    played = await play(stage, situation)
+async def test_the_strategy_is_restored_where_that_restarts_no_pod(product, situation):
+    await produce(product, situation)
+    before, strategy = await product.lab.evidence(), await strategy_of(product)
+    played = await play(product, situation)
     assert played.verdict == "replaced", played.reason or played.plan
-    assert await strategy_of(stage) == strategy
-    await assert_promises_kept(stage, situation, played, before)
+    assert await strategy_of(product) == strategy
+    await assert_promises_kept(product, situation, played, before)
 
 
-async def test_a_rollback_leaves_the_rollout_stopped_and_the_next_run_replaces(stage):
+async def test_a_rollback_leaves_the_rollout_stopped_and_the_next_run_replaces(product):
     situation = damage_shows_at(1, "Parallel")
-    await produce(stage, situation)
-    before = await stage.lab.evidence()
-    handle = await into_the_drain(stage.scene)
+    await produce(product, situation)
+    before = await product.lab.evidence()
+    handle = await into_the_drain(product)
     await handle.execute_update("abort", {"by": "ann", "reason": "not tonight"})
 
     async def has_ended():
         return (await handle.describe()).close_time
 
     await eventually(has_ended, "the end of the rollback")
-    reason = (await stage.scene.progress(handle)).reason
+    reason = (await product.progress(handle)).reason
     assert "a rollout would restart kube-etcd-0" in reason
     assert ["RollingUpdate" in command for command in command_lines(reason)] == [True]
-    assert await strategy_of(stage) == ON_DELETE
-    await let_it_drain(stage.scene)
-    await stage.until_waiting("CrashLoopBackOff")
-    played = await play(stage, situation)
+    assert await strategy_of(product) == ON_DELETE
+    await let_it_drain(product)
+    await product.backend.until_waiting("CrashLoopBackOff")
+    played = await play(product, situation)
     assert played.verdict == "replaced", played.reason or played.plan
-    await assert_promises_kept(stage, situation, played, before)
+    await assert_promises_kept(product, situation, played, before)
 
 
-async def template_ends_etcd(stage):
+async def template_ends_etcd(product):
     """No survivor has the template, with which etcd ends for a reason that nobody knows."""
-    await stage.patch([setting(f"{CONTAINER}/command", ["/bin/sh", "-c", "echo not today; exit 7", "etcd"])])
-    await stage.until_waiting("CrashLoopBackOff", "kube-etcd-2")
+    await product.backend.patch(
+        [setting(f"{CONTAINER}/command", ["/bin/sh", "-c", "echo not today; exit 7", "etcd"])]
+    )
+    await product.backend.until_waiting("CrashLoopBackOff", "kube-etcd-2")
 
 
 @pytest.mark.parametrize(
@@ -145,17 +147,19 @@ async def template_ends_etcd(stage):
         ),
     ],
 )
-async def test_the_printed_commands_bring_the_member_back_with_its_data(stage, situation, advice):
-    await produce(stage, situation)
-    before = await stage.lab.evidence()
-    code, plan = await stage.cli("plan", "--user-cluster", NAMESPACE)
+async def test_the_printed_commands_bring_the_member_back_with_its_data(product, situation, advice):
+    await produce(product, situation)
+    before = await product.lab.evidence()
+    code, plan = await cli(product, "plan", "--user-cluster", NAMESPACE)
     assert (code, advice in plan, "restore" in plan) == (Exit.REFUSED, True, False), plan
     commands = [line.strip() for line in plan.splitlines() if line.startswith("  kubectl ")]
-    await paste([each for each in commands if " logs " not in each], stage.lab.kubeconfig, stage.directory)
-    await stage.until_pod(is_ready, situation.failed)
+    await paste(
+        [each for each in commands if " logs " not in each], product.lab.kubeconfig, product.directory
+    )
+    await product.backend.until_pod(is_ready, situation.failed)
 
     async def is_whole():
-        return "nothing is to be replaced" in (await stage.cli("plan", "--user-cluster", NAMESPACE))[1]
+        return "nothing is to be replaced" in (await cli(product, "plan", "--user-cluster", NAMESPACE))[1]
 
     await eventually(is_whole, "a plan that finds every member healthy")
-    await assert_promises_kept(stage, situation, Played(plan, "refused"), before)
+    await assert_promises_kept(product, situation, Played(plan, "refused"), before)

@@ -20,15 +20,15 @@ def table(tell):
 
 
 @pytest.mark.parametrize("situation", [each.parameter() for each in SITUATIONS])
-async def test_situation(stage, table, situation):
+async def test_situation(product, table, situation):
     table.append((situation.name, "error", "the test ended before the verdict"))
-    await produce(stage, situation)
-    before = await stage.lab.evidence()
-    played = await play(stage, situation)
+    await produce(product, situation)
+    before = await product.lab.evidence()
+    played = await play(product, situation)
     after_removal = " after the removal" if played.removed and played.verdict != "replaced" else ""
     table[-1] = (situation.name, played.verdict + after_removal, played.sentence)
-    await stage.lab.stop_traffic()
-    assert broken_promises(situation, played, before, await stage.lab.evidence()) == []
+    await product.lab.stop_traffic()
+    assert broken_promises(situation, played, before, await product.lab.evidence()) == []
     assert situation.verdict in (None, played.verdict), played.reason or played.plan
     assert [words for words in situation.says if words not in played.plan] == [], played.plan
     assert [words for words in situation.never_says if words in played.plan] == [], played.plan

@@ -29,6 +29,8 @@ from replace_etcd.temporal import replacements
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Effect, Fault, Row, Story, Way
 from tests.robustness.hung_worker import restart_hung_worker
 from tests.robustness.standstill import while_it_comes_on
+from tests.support.backends import Backend
+from tests.support.faults.cluster_pool import ClusterPool, FailedCluster, start
 from tests.support.faults.judge import EVERYTHING_BACK, Look, judge
 from tests.support.faults.judge import Story as Seen
 from tests.support.faults.killer import Mortal
@@ -43,8 +45,8 @@ from tests.support.faults.proxy import (
     on,
     reset,
 )
-from tests.support.faults.stage import FailedCluster, Handle, Stage, start
 from tests.support.faults.user_cluster import FAILED
+from tests.support.product import Handle, ProductHarness
 from tests.support.resets import reset_to, tasks_that_scheduled
 
 STANDSTILL = 600.0
@@ -97,9 +99,17 @@ class Verdict:
 class Play:
     """One story while it is played."""
 
-    def __init__(self, stage: Stage, story: Story, queue: str, mortal: Mortal | None = None) -> None:
+    def __init__(
+        self,
+        product: ProductHarness[Backend],
+        pool: ClusterPool,
+        story: Story,
+        queue: str,
+        mortal: Mortal | None = None,
+    ) -> None:
         self.verdict = Verdict(story)
-        self._stage = stage
+        self._product = product
+        self._pool = pool
         self._story = story
         self._namespace = ""
         self._queue = queue
@@ -124,23 +134,23 @@ class Play:
         alarm = Way.ALARMED in self._story.ways
         lost_disk = Way.LOST in self._story.ways
         dead = lost_disk or Way.DEAD in self._story.ways
-        self._cluster = await self._stage.user_cluster(
+        self._cluster = await self._pool.failed_cluster(
             pod_management, alarm=alarm, dead=dead, lost_disk=lost_disk
         )
         self._namespace = self._cluster.namespace
         try:
             outcome = await self._played()
         except BaseException:
-            await self._stage.retire(self._cluster)
+            await self._pool.retire(self._cluster)
             raise
         if (
             not self.verdict.wrong
             and not dead
             and (outcome is Outcome.REPLACED or (outcome in EVERYTHING_BACK and not alarm))
         ):
-            self._stage.give_back(self._cluster, pod_management)
+            self._pool.give_back(self._cluster, pod_management)
         else:
-            await self._stage.retire(self._cluster)
+            await self._pool.retire(self._cluster)
         return self.verdict
 
     async def _played(self) -> Outcome:
@@ -148,7 +158,7 @@ class Play:
         if Way.HELD in self._story.ways:
             await self._cluster.keep_from_rejoining()
         self._before = await self._cluster.look()
-        self._stage.proxy.rules[self._namespace] = [self._note(), *self._rules(), *self._led_astray()]
+        self._product.proxy.rules[self._namespace] = [self._note(), *self._rules(), *self._led_astray()]
         self._tasks.append(asyncio.create_task(self._answer_holds()))
         try:
             self._handle = await self.go_on()
@@ -187,7 +197,7 @@ class Play:
         if Way.LOST in self._story.ways:
             fields = {"new_volume": True}
         return await start(
-            self._stage, "ReplaceEtcdReplica", "replace-etcd", self._namespace, self._queue, **fields
+            self._product.client, "ReplaceEtcdReplica", "replace-etcd", self._namespace, self._queue, **fields
         )
 
     # The faults
@@ -349,7 +359,7 @@ class Play:
         said = "nothing"
         for _ in range(JANITORS):
             self._restoring = await start(
-                self._stage, WORKFLOW_TYPE, "restore-etcd", self._namespace, self._queue
+                self._product.client, WORKFLOW_TYPE, "restore-etcd", self._namespace, self._queue
             )
             with suppress(WorkflowFailureError):
                 result: RestoreResult = await self._restoring.result()
@@ -370,7 +380,7 @@ class Play:
         if not points:
             return False
         run_id = handle.run_id or handle.result_run_id or ""
-        client = self._stage.temporal
+        client = self._product.client
         again = await reset_to(client, handle.id, points[-1], run_id=run_id, why=cell.name)
         if handle is not self._handle:
             return True
@@ -434,7 +444,7 @@ class Play:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for held in self._held:
             held.release()  # the latest that a request can act
-        self._stage.proxy.rules.pop(self._namespace, None)
+        self._product.proxy.rules.pop(self._namespace, None)
 
     def _progress(self) -> tuple[int, int]:
         """It grows with each fault and each activity that is new to this story."""

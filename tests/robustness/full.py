@@ -22,9 +22,11 @@ from pathlib import Path
 
 from lab.options import LabOptions
 from tests.robustness.cells import Cell, Fault, Row, Story, Way, as_json, cells
-from tests.robustness.lab_stage import a_lab_stage
+from tests.robustness.lab_pool import LabPool
 from tests.robustness.matrix import CLEAN, Matrix, a_matrix, workers
+from tests.support.backends.lab import proxied_lab_backend
 from tests.support.faults.real_etcd import RealCluster
+from tests.support.product import running_product
 
 AT_ONCE = 12
 WAYS = (Way.FORWARD, Way.INTERRUPTED, Way.BACK, Way.RESET, Way.HELD)
@@ -132,10 +134,10 @@ class Tier:
         with tempfile.TemporaryDirectory(prefix="faults-") as name:
             directory = Path(name)
             async with (
-                a_lab_stage(lab, directory) as (stage, temporal),
-                workers(directory, stage.proxy, temporal, hurry=False) as hire,
+                running_product(proxied_lab_backend(lab, directory), directory) as product,
+                workers(product, hurry=False) as hire,
             ):
-                matrix = Matrix(stage, hire)
+                matrix = Matrix(product, LabPool(product), hire)
                 self.rows = self.rows or await matrix.rows(WAYS)
                 for cell in self.left():
                     if not await self._play(matrix, cell):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from temporalio.service import RPCError
 
 from tests.support.faults.killer import Mortal
-from tests.support.faults.stage import Handle
+from tests.support.product import Handle
 
 EVERY = 10.0
 UNANSWERED = 4

@@ -11,15 +11,16 @@ from functools import partial
 from pathlib import Path
 
 from lab.processes import Component
-from lab.temporal_server import TemporalServer
 from tests.robustness.backlog import Backlog
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Row, Story, Way, rows
 from tests.robustness.director import Play, Verdict
+from tests.support.backends import Backend
+from tests.support.faults.cluster_pool import ClusterPool
 from tests.support.faults.killer import Mortal
 from tests.support.faults.nodes import Cluster, Disks
-from tests.support.faults.proxy import Call, Proxy
-from tests.support.faults.room import RoomStage, a_room, worker
-from tests.support.faults.stage import Stage
+from tests.support.faults.proxy import Call
+from tests.support.faults.workers import matrix_worker
+from tests.support.product import ProductHarness, product_on_model
 
 STEADY = "steady"
 POLICIES = ("OrderedReady", "Parallel")
@@ -58,11 +59,14 @@ class Result:
 
 
 class Matrix:
-    """A stage with a worker that lives; a story that kills its worker has one of its own."""
+    """Runs scenarios on a shared worker; a scenario that kills its worker gets its own."""
 
-    def __init__(self, stage: Stage, hire: Hire, at_once: int = 1) -> None:
+    def __init__(
+        self, product: ProductHarness[Backend], pool: ClusterPool, hire: Hire, at_once: int = 1
+    ) -> None:
         self.result = Result()
-        self._stage = stage
+        self._product = product
+        self._pool = pool
         self._hire = hire
         self._hands = at_once
         self._numbers = itertools.count()
@@ -136,13 +140,13 @@ class Matrix:
         self.result.stories += 1
         policy = policy or POLICIES[number % len(POLICIES)]
         if not story.kills:
-            return await _told(Play(self._stage, story, STEADY), policy)
+            return await _told(Play(self._product, self._pool, story, STEADY), policy)
         queue = f"killed-{number}"
         own = self._hire(queue)
         await own.start()
         mortal = Mortal(own)
         try:
-            return await _told(Play(self._stage, story, queue, mortal), policy)
+            return await _told(Play(self._product, self._pool, story, queue, mortal), policy)
         finally:
             await own.kill()
             self.result.kills += mortal.kills
@@ -161,22 +165,22 @@ async def _told(play: Play, policy: str) -> Verdict:
 async def a_matrix(
     directory: Path, cluster: Callable[[str, Disks], Cluster], at_once: int, *, hurry: bool
 ) -> AsyncIterator[Matrix]:
-    """A stage with this sort of etcd, and its workers."""
+    """Start the product on the model backend with this kind of etcd, and the shared worker."""
     async with (
-        a_room(directory, RoomStage[Cluster], cluster) as (room, temporal),
-        workers(directory, room.proxy, temporal, hurry=hurry) as hire,
+        product_on_model(directory, cluster) as product,
+        workers(product, hurry=hurry) as hire,
     ):
-        yield Matrix(room, hire, at_once)
-        if room.nodes.unknown:
-            raise AssertionError(f"the model has no answer to: {set(room.nodes.unknown)}")
+        yield Matrix(product, product.backend, hire, at_once)
+        if product.backend.nodes.unknown:
+            raise AssertionError(f"the model has no answer to: {set(product.backend.nodes.unknown)}")
 
 
 @asynccontextmanager
-async def workers(
-    directory: Path, proxy: Proxy, temporal: TemporalServer, *, hurry: bool
-) -> AsyncIterator[Hire]:
-    """One that lives, and the way to others."""
-    hire = partial(worker, directory, proxy=proxy, temporal=temporal, hurry=hurry)
+async def workers(product: ProductHarness[Backend], *, hurry: bool) -> AsyncIterator[Hire]:
+    """Run the shared worker, and yield a function that builds further workers."""
+    hire = partial(
+        matrix_worker, product.directory, proxy=product.proxy, temporal=product.temporal, hurry=hurry
+    )
     steady = hire(STEADY)
     await steady.start()
     try:

@@ -18,7 +18,7 @@ from lab.processes import Component
 from lab.temporal_server import TemporalServer
 from tests.robustness import hung_worker
 from tests.support.faults.killer import Mortal
-from tests.support.faults.room import ROOT
+from tests.support.faults.workers import ROOT
 
 PROGRAM = """
 import os, signal, sys

@@ -27,11 +27,11 @@ from tests.support.faults.proxy import (
     reset,
 )
 from tests.support.faults.worker_process import connected
-from tests.support.lab.control_plane import client, pki, run_control_plane, world
+from tests.support.lab.control_plane import client, pki, run_control_plane, scratch
 from tests.support.lab.node_agent import NodeAgent
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
-__all__ = ["client", "pki", "world"]
+__all__ = ["client", "pki", "scratch"]
 
 WITHIN = 30.0
 
@@ -59,157 +59,161 @@ async def through(proxy: Proxy, activity: str = "a_step") -> AsyncIterator[Admin
         await cluster.close()
 
 
-def config_map(world: World, name: str = "c") -> dict[str, object]:
+def config_map(scratch: ScratchNamespace, name: str = "c") -> dict[str, object]:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": world.namespace},
+        "metadata": {"name": name, "namespace": scratch.namespace},
     }
 
 
-def rule(proxy: Proxy, world: World, act: Act, method: str = "POST", times: int | None = 1) -> Rule:
+def rule(
+    proxy: Proxy, scratch: ScratchNamespace, act: Act, method: str = "POST", times: int | None = 1
+) -> Rule:
     made = Rule(on(method=method), act, times)
-    proxy.rules[world.namespace] = [made]
+    proxy.rules[scratch.namespace] = [made]
     return made
 
 
-async def created(world: World, name: str = "c") -> bool:
-    return await world.client.find("configmaps", name, world.namespace) is not None
+async def created(scratch: ScratchNamespace, name: str = "c") -> bool:
+    return await scratch.client.find("configmaps", name, scratch.namespace) is not None
 
 
-async def test_without_a_rule_everything_passes(proxy: Proxy, world: World) -> None:
+async def test_without_a_rule_everything_passes(proxy: Proxy, scratch: ScratchNamespace) -> None:
     async with through(proxy) as cluster:
-        made = await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
-        assert await cluster.get(CONFIG_MAP, "c", world.namespace) == made
-        found = await cluster.wait_for(CONFIG_MAP, "c", world.namespace, lambda o: o is not None, seconds=10)
+        made = await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
+        assert await cluster.get(CONFIG_MAP, "c", scratch.namespace) == made
+        found = await cluster.wait_for(
+            CONFIG_MAP, "c", scratch.namespace, lambda o: o is not None, seconds=10
+        )
         assert found == made
-        assert [o["metadata"]["name"] for o in await cluster.find(CONFIG_MAP, world.namespace)] == ["c"]
+        assert [o["metadata"]["name"] for o in await cluster.find(CONFIG_MAP, scratch.namespace)] == ["c"]
 
 
 @pytest.mark.parametrize(
     ("status", "error"), [(500, ClusterError), (409, Conflict), (403, Forbidden), (429, ClusterError)]
 )
 async def test_an_answer_is_given_in_the_api_servers_place(
-    proxy: Proxy, world: World, status: int, error: type[ClusterError]
+    proxy: Proxy, scratch: ScratchNamespace, status: int, error: type[ClusterError]
 ) -> None:
-    met = rule(proxy, world, answers(status))
+    met = rule(proxy, scratch, answers(status))
     async with through(proxy) as cluster:
         with pytest.raises(error) as caught:
-            await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
+            await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
         assert caught.value.status == status
-        assert not await created(world)
-        await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
+        assert not await created(scratch)
+        await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
     assert met.met == 1
 
 
-async def test_a_busy_server_says_when_to_ask_again(proxy: Proxy, world: World) -> None:
-    met = rule(proxy, world, answers(429, retry_after=1))
+async def test_a_busy_server_says_when_to_ask_again(proxy: Proxy, scratch: ScratchNamespace) -> None:
+    met = rule(proxy, scratch, answers(429, retry_after=1))
     async with through(proxy) as cluster:
-        await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
+        await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
     assert met.met == 1
-    assert await created(world)
+    assert await created(scratch)
 
 
-async def test_a_reset_leaves_nothing(proxy: Proxy, world: World) -> None:
-    rule(proxy, world, reset)
+async def test_a_reset_leaves_nothing(proxy: Proxy, scratch: ScratchNamespace) -> None:
+    rule(proxy, scratch, reset)
     async with through(proxy) as cluster:
         with pytest.raises(Unreachable):
-            await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
-    assert not await created(world)
+            await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
+    assert not await created(scratch)
 
 
-async def test_a_lost_answer_leaves_its_effect(proxy: Proxy, world: World) -> None:
-    rule(proxy, world, lose_the_answer)
+async def test_a_lost_answer_leaves_its_effect(proxy: Proxy, scratch: ScratchNamespace) -> None:
+    rule(proxy, scratch, lose_the_answer)
     async with through(proxy) as cluster:
         with pytest.raises(Unreachable):
-            await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
-    assert await created(world)
+            await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
+    assert await created(scratch)
 
 
 async def test_a_held_request_acts_when_it_is_let_go_and_nobody_waits_any_more(
-    proxy: Proxy, world: World
+    proxy: Proxy, scratch: ScratchNamespace
 ) -> None:
     held = Held()
-    rule(proxy, world, held)
+    rule(proxy, scratch, held)
     async with through(proxy) as cluster:
-        create = asyncio.create_task(cluster.create(CONFIG_MAP, config_map(world), world.namespace))
+        create = asyncio.create_task(cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace))
         await asyncio.wait_for(held.arrived.wait(), WITHIN)
         create.cancel()
         await asyncio.gather(create, return_exceptions=True)
-    assert not await created(world)
+    assert not await created(scratch)
     held.release()
     await asyncio.wait_for(held.finished.wait(), WITHIN)
-    assert await created(world)
+    assert await created(scratch)
 
 
-async def test_a_held_request_can_be_lost(proxy: Proxy, world: World) -> None:
+async def test_a_held_request_can_be_lost(proxy: Proxy, scratch: ScratchNamespace) -> None:
     held = Held()
-    rule(proxy, world, held)
+    rule(proxy, scratch, held)
     held.lose()
     async with through(proxy) as cluster:
         with pytest.raises(Unreachable):
-            await cluster.create(CONFIG_MAP, config_map(world), world.namespace)
-    assert not await created(world)
+            await cluster.create(CONFIG_MAP, config_map(scratch), scratch.namespace)
+    assert not await created(scratch)
 
 
 async def test_a_rule_is_for_one_namespace_one_activity_and_the_nth_request(
-    proxy: Proxy, world: World
+    proxy: Proxy, scratch: ScratchNamespace
 ) -> None:
-    proxy.rules[world.namespace] = [Rule(on("a_step", "POST", r"/configmaps(\?|$)", nth=2), answers(500))]
+    proxy.rules[scratch.namespace] = [Rule(on("a_step", "POST", r"/configmaps(\?|$)", nth=2), answers(500))]
     proxy.rules["elsewhere"] = [Rule(on(), answers(500), times=None)]
     async with through(proxy, "another_step") as other:
-        await other.create(CONFIG_MAP, config_map(world, "c0"), world.namespace)
+        await other.create(CONFIG_MAP, config_map(scratch, "c0"), scratch.namespace)
     async with through(proxy) as cluster:
-        await cluster.create(CONFIG_MAP, config_map(world, "c1"), world.namespace)
+        await cluster.create(CONFIG_MAP, config_map(scratch, "c1"), scratch.namespace)
         with pytest.raises(ClusterError):
-            await cluster.create(CONFIG_MAP, config_map(world, "c2"), world.namespace)
+            await cluster.create(CONFIG_MAP, config_map(scratch, "c2"), scratch.namespace)
 
 
 @pytest.fixture
-async def pod(world: World, pki: AdminPki) -> AsyncIterator[str]:
+async def pod(scratch: ScratchNamespace, pki: AdminPki) -> AsyncIterator[str]:
     """A pod whose commands really run."""
     async with NodeAgent(pki) as agent:
-        node = await world.node()
+        node = await scratch.node()
         status = {
             "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
             "daemonEndpoints": {"kubeletEndpoint": {"Port": agent.port}},
         }
-        await world.client.patch("nodes", node, {"status": status}, subresource="status")
-        await world.pod(nodeName=node)
+        await scratch.client.patch("nodes", node, {"status": status}, subresource="status")
+        await scratch.pod(nodeName=node)
         yield "p"
 
 
-async def test_a_command_runs_through_it(proxy: Proxy, world: World, pod: str) -> None:
+async def test_a_command_runs_through_it(proxy: Proxy, scratch: ScratchNamespace, pod: str) -> None:
     async with through(proxy) as cluster:
         command = ["sh", "-c", "echo a b; echo c >&2; exit 3"]
-        answer = await cluster.execute(world.namespace, pod, "main", command, seconds=WITHIN)
+        answer = await cluster.execute(scratch.namespace, pod, "main", command, seconds=WITHIN)
         assert (answer.stdout, answer.stderr, answer.exit_code) == ("a b\n", "c\n", 3)
         with pytest.raises(NotStarted):
-            await cluster.execute(world.namespace, "nobody", "main", command, seconds=WITHIN)
+            await cluster.execute(scratch.namespace, "nobody", "main", command, seconds=WITHIN)
 
 
 @pytest.mark.parametrize("act", [lose_the_answer, drop_in_the_middle])
 async def test_a_command_whose_connection_is_lost_acts_all_the_same(
-    proxy: Proxy, world: World, pod: str, tmp_path: Path, act: Act
+    proxy: Proxy, scratch: ScratchNamespace, pod: str, tmp_path: Path, act: Act
 ) -> None:
-    rule(proxy, world, act, "GET")
+    rule(proxy, scratch, act, "GET")
     mark = tmp_path / "mark"
     async with through(proxy) as cluster:
         with pytest.raises(OutcomeUnknown):
-            await cluster.execute(world.namespace, pod, "main", ["touch", str(mark)], seconds=WITHIN)
+            await cluster.execute(scratch.namespace, pod, "main", ["touch", str(mark)], seconds=WITHIN)
         async with asyncio.timeout(WITHIN):
             while not mark.exists():  # noqa: ASYNC110 - only the file tells
                 await asyncio.sleep(0.02)
 
 
 async def test_a_command_that_is_refused_at_the_handshake_never_starts(
-    proxy: Proxy, world: World, pod: str, tmp_path: Path
+    proxy: Proxy, scratch: ScratchNamespace, pod: str, tmp_path: Path
 ) -> None:
-    rule(proxy, world, answers(403), "GET")
+    rule(proxy, scratch, answers(403), "GET")
     mark = tmp_path / "mark"
     async with through(proxy) as cluster:
         with pytest.raises(NotStarted):
-            await cluster.execute(world.namespace, pod, "main", ["touch", str(mark)], seconds=WITHIN)
+            await cluster.execute(scratch.namespace, pod, "main", ["touch", str(mark)], seconds=WITHIN)
     assert not mark.exists()
 
 

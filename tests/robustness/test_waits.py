@@ -16,9 +16,11 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import replacements
+from tests.support.backends.model import ModelBackend
 from tests.support.faults.nodes import ModelCluster
-from tests.support.faults.room import Room, a_room, worker
 from tests.support.faults.user_cluster import FAILED, node_of
+from tests.support.faults.workers import matrix_worker
+from tests.support.product import ProductHarness, product_on_model
 
 QUEUE = "one-at-a-time"
 WITHIN = 480.0
@@ -27,35 +29,39 @@ POLL = 0.05
 
 @pytest.mark.needs("minutes")
 async def test_a_replacement_that_waits_for_its_node_keeps_no_other_from_its_steps(tmp_path: Path) -> None:
-    async with a_room(tmp_path, Room[ModelCluster], ModelCluster) as (room, temporal):
-        one_at_a_time = worker(tmp_path, QUEUE, room.proxy, temporal, hurry=True, max_concurrent_activities=1)
+    async with product_on_model(tmp_path, ModelCluster) as product:
+        one_at_a_time = matrix_worker(
+            tmp_path, QUEUE, product.proxy, product.temporal, hurry=True, max_concurrent_activities=1
+        )
         await one_at_a_time.start()
         try:
             async with asyncio.timeout(WITHIN):
-                second = await _failed(room)
-                await _give_node(room.client, second, to="another-cluster")
-                waiting = await _start(room, second)
+                second = await _failed(product)
+                await _give_node(product.kube, second, to="another-cluster")
+                waiting = await _start(product, second)
                 await _until_it_waits(waiting)
 
-                first = await _start(room, await _failed(room))
+                first = await _start(product, await _failed(product))
                 ended = await replacements.ending(first)
                 assert ended.outcome is Outcome.REPLACED, ended.reason
 
-                await _give_node(room.client, second, to=None)
+                await _give_node(product.kube, second, to=None)
                 ended = await replacements.ending(waiting)
                 assert ended.outcome is Outcome.REPLACED, ended.reason
         finally:
             await one_at_a_time.kill()
 
 
-async def _failed(room: Room[ModelCluster]) -> str:
-    cluster = await room.make("OrderedReady")
-    await room.fail(cluster)
+async def _failed(product: ProductHarness[ModelBackend[ModelCluster]]) -> str:
+    cluster = await product.backend.make("OrderedReady")
+    await product.backend.fail(cluster)
     return cluster.namespace
 
 
-async def _start(room: Room[ModelCluster], user_cluster: str) -> replacements.Handle:
-    return await replacements.start(room.temporal, ReplacementRequest(user_cluster=user_cluster), QUEUE)
+async def _start(
+    product: ProductHarness[ModelBackend[ModelCluster]], user_cluster: str
+) -> replacements.Handle:
+    return await replacements.start(product.client, ReplacementRequest(user_cluster=user_cluster), QUEUE)
 
 
 async def _until_it_waits(run: replacements.Handle) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from replace_etcd.cluster import CONFIG_MAP, NODE, POD
-from tests.support.scene import NAMESPACE, Scene
+from tests.support.product import NAMESPACE, ProductHarness
 
 BLOCKING = {
     "apiVersion": "policy/v1",
@@ -13,14 +13,14 @@ BLOCKING = {
 }
 
 
-async def nothing_left_behind(scene: Scene) -> None:
+async def nothing_left_behind(product: ProductHarness) -> None:
     """No record, no utility Pod, no holder's annotation; the failed pod carries the flag that it had."""
-    assert await scene.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
-    assert await scene.cluster.get(POD, "etcd-utility-1", NAMESPACE) is None
-    for node in await scene.cluster.find(NODE):
+    assert await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
+    assert await product.cluster.get(POD, "etcd-utility-1", NAMESPACE) is None
+    for node in await product.cluster.find(NODE):
         assert not [
             key for key in node["metadata"].get("annotations") or {} if key.startswith("replace-etcd/")
         ]
-    pod = await scene.cluster.get(POD, "kube-etcd-1", NAMESPACE)
+    pod = await product.cluster.get(POD, "kube-etcd-1", NAMESPACE)
     assert pod is not None
     assert "--initial-cluster-state=new" in pod["spec"]["containers"][0]["args"]

@@ -79,7 +79,7 @@ class AnotherUserCluster:
 
         await _until(is_down)
 
-    async def world(self) -> dict[str, Any]:
+    async def cluster_state(self) -> dict[str, Any]:
         """What its replacement could change."""
         budget = await self._found(PDB, SETTINGS.pdb, self.namespace)
         return {
@@ -93,7 +93,7 @@ class AnotherUserCluster:
 
     async def lost_nothing(self, before: dict[str, Any], failed: str) -> None:
         """Three voters, each with every key; the budget, the edit and the survivors' pods as before."""
-        after = await self.world()
+        after = await self.cluster_state()
         assert (after["StatefulSet"], after["budget"][1]) == (before["StatefulSet"], before["budget"][1])
         assert after["pods"] == before["pods"] | {failed: after["pods"][failed]}
         await self.has_every_key()

@@ -9,13 +9,13 @@ import pytest
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from tests.support.lab.node_agent import NodeAgent
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 
 @pytest.fixture
-async def node(world: World, client: KubeClient, pki: AdminPki) -> AsyncIterator[str]:
+async def node(scratch: ScratchNamespace, client: KubeClient, pki: AdminPki) -> AsyncIterator[str]:
     """A node whose kubelet endpoint is the small node agent of these tests."""
-    name = await world.node()
+    name = await scratch.node()
     async with NodeAgent(pki) as agent:
         await point_to(client, name, agent.port)
         yield name

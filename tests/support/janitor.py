@@ -7,10 +7,7 @@ import asyncio
 from temporalio.client import Client
 
 from replace_etcd.models.janitor import Restored, RestoreResult
-from tests.support.scene import (
-    NAMESPACE,
-    WITHIN,
-)
+from tests.support.product import NAMESPACE, WITHIN
 
 TYPE = "RestoreInterruptedReplacement"
 CHILD = f"restore-etcd.{NAMESPACE}"

@@ -13,31 +13,31 @@ from lab.pki import AdminPki
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.preflight.credentials.rights import Right
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 RBAC = "rbac.authorization.k8s.io"
 
 
 @pytest.fixture
 async def worker(
-    control_plane: ControlPlane, pki: AdminPki, world: World, tmp_path: Path
+    control_plane: ControlPlane, pki: AdminPki, scratch: ScratchNamespace, tmp_path: Path
 ) -> AsyncIterator[AdminCluster]:
     """A worker with a certificate of its own and no rights."""
-    name = world.unique("worker")
+    name = scratch.unique("worker")
     kubeconfig = write_kubeconfig(
         tmp_path / "kubeconfig",
         server=control_plane.url,
         ca=pki.ca,
-        client=pki.client(name, user=world.namespace),
+        client=pki.client(name, user=scratch.namespace),
     )
     connected = await connect(str(kubeconfig), None)
     yield connected
     await connected.close()
 
 
-async def grant(world: World, wanted: list[Right]) -> None:
+async def grant(scratch: ScratchNamespace, wanted: list[Right]) -> None:
     """Everything in one role, for the whole cluster: which namespace each is asked in is not the point here."""
-    name = world.unique("replace-etcd")
+    name = scratch.unique("replace-etcd")
     rules = [
         {
             "apiGroups": [right.group],
@@ -48,9 +48,9 @@ async def grant(world: World, wanted: list[Right]) -> None:
         for right in wanted
     ]
     for kind in ("clusterroles", "clusterrolebindings"):
-        world.own(kind, name)
-    await world.client.create("clusterroles", {"metadata": {"name": name}, "rules": rules})
-    subject = {"kind": "User", "name": world.namespace, "apiGroup": RBAC}
+        scratch.own(kind, name)
+    await scratch.client.create("clusterroles", {"metadata": {"name": name}, "rules": rules})
+    subject = {"kind": "User", "name": scratch.namespace, "apiGroup": RBAC}
     reference = {"kind": "ClusterRole", "name": name, "apiGroup": RBAC}
     body = {"metadata": {"name": name}, "roleRef": reference, "subjects": [subject]}
-    await world.client.create("clusterrolebindings", body)
+    await scratch.client.create("clusterrolebindings", body)

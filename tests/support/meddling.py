@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Progress, ReplacementResult
 from tests.support.afterwards import BLOCKING
-from tests.support.scene import NAMESPACE, Scene, replaced
+from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.waiting import until
 
 Handle = WorkflowHandle[Any, ReplacementResult]
@@ -38,31 +38,31 @@ def etcd_35(kubernetes: str | None = None, pod_management: str = "OrderedReady")
     )
 
 
-async def into_the_drain(scene: Scene, **fields: Any) -> Handle:
+async def into_the_drain(product: ProductHarness, **fields: Any) -> Handle:
     """A replacement that waits before the removal."""
-    await scene.cluster.create(PDB, BLOCKING, "user-cluster-2")
-    handle = await scene.start(**fields)
-    await scene.reach(handle, "drain_node")
+    await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
+    handle = await product.start(**fields)
+    await product.reach(handle, "drain_node")
     return handle
 
 
-async def let_it_drain(scene: Scene) -> None:
+async def let_it_drain(product: ProductHarness) -> None:
     """Nothing blocks the drain any more."""
-    budget = await scene.cluster.get(PDB, "blocks-the-drain", "user-cluster-2")
+    budget = await product.cluster.get(PDB, "blocks-the-drain", "user-cluster-2")
     assert budget is not None
-    await scene.cluster.delete(PDB, "blocks-the-drain", "user-cluster-2", uid=budget["metadata"]["uid"])
+    await product.cluster.delete(PDB, "blocks-the-drain", "user-cluster-2", uid=budget["metadata"]["uid"])
 
 
-async def into_the_window(scene: Scene, node: str = NODE_OF_FAILED, **fields: Any) -> Handle:
+async def into_the_window(product: ProductHarness, node: str = NODE_OF_FAILED, **fields: Any) -> Handle:
     """A replacement whose member is removed, and whose new member is added and cannot start."""
-    handle = await into_the_drain(scene, **fields)
-    await annotate(scene, ANOTHER, "cordoned", node)
-    await let_it_drain(scene)
-    await scene.reach(handle, "promote_member")
+    handle = await into_the_drain(product, **fields)
+    await annotate(product, ANOTHER, "cordoned", node)
+    await let_it_drain(product)
+    await product.reach(handle, "promote_member")
     return handle
 
 
-async def let_it_start(scene: Scene, node: str = NODE_OF_FAILED) -> None:
+async def let_it_start(product: ProductHarness, node: str = NODE_OF_FAILED) -> None:
     """The other replacement gives the node up."""
 
     def change(found: Object) -> Patch:
@@ -72,17 +72,17 @@ async def let_it_start(scene: Scene, node: str = NODE_OF_FAILED) -> None:
             {"op": "add", "path": "/spec/unschedulable", "value": False},
         ]
 
-    await patch_node(scene, change, node)
+    await patch_node(product, change, node)
 
 
-async def a_learner_serves(scene: Scene) -> bool:
+async def a_learner_serves(product: ProductHarness) -> bool:
     """And its pod is Ready: three Ready pods are one more than the budget as it was wants."""
-    members = (await scene.lab.status()).members
-    pod = await scene.cluster.get(POD, "kube-etcd-1", NAMESPACE)
+    members = (await product.lab.status()).members
+    pod = await product.cluster.get(POD, "kube-etcd-1", NAMESPACE)
     return is_ready(pod) and any(member.learner and member.started and member.healthy for member in members)
 
 
-async def annotate(scene: Scene, name: str, value: str | None, node: str = NODE_OF_FAILED) -> None:
+async def annotate(product: ProductHarness, name: str, value: str | None, node: str = NODE_OF_FAILED) -> None:
     """Put an annotation on a node, or take it away."""
 
     def change(found: Object) -> Patch:
@@ -90,79 +90,81 @@ async def annotate(scene: Scene, name: str, value: str | None, node: str = NODE_
         added = {} if value is None else {name: value}
         return [{"op": "add", "path": "/metadata/annotations", "value": kept | added}]
 
-    await patch_node(scene, change, node)
+    await patch_node(product, change, node)
 
 
-async def patch_node(scene: Scene, change: Callable[[Object], Patch], node: str = NODE_OF_FAILED) -> None:
+async def patch_node(
+    product: ProductHarness, change: Callable[[Object], Patch], node: str = NODE_OF_FAILED
+) -> None:
     """Somebody else's edit of a node."""
-    found = await scene.cluster.get(NODE, node)
+    found = await product.cluster.get(NODE, node)
     assert found is not None
-    await scene.cluster.patch(NODE, node, None, change(found))
+    await product.cluster.patch(NODE, node, None, change(found))
 
 
-async def edit(scene: Scene, path: str, value: object, op: str = "replace") -> None:
+async def edit(product: ProductHarness, path: str, value: object, op: str = "replace") -> None:
     """Somebody else's edit of the StatefulSet."""
     operation = {"op": op, "path": path, "value": value}
-    await scene.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [operation])
+    await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [operation])
 
 
-async def stateful_set(scene: Scene) -> Object:
+async def stateful_set(product: ProductHarness) -> Object:
     """The StatefulSet as it is."""
-    found = await scene.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
+    found = await product.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
     assert found is not None
     return found
 
 
-async def restart_rollout(scene: Scene) -> None:
+async def restart_rollout(product: ProductHarness) -> None:
     """`kubectl rollout restart`."""
     restarted = {"kubectl.kubernetes.io/restartedAt": "2026-01-01T00:00:00Z"}
-    await edit(scene, "/spec/template/metadata/annotations", restarted, op="add")
+    await edit(product, "/spec/template/metadata/annotations", restarted, op="add")
 
 
-async def upgrade(scene: Scene) -> None:
+async def upgrade(product: ProductHarness) -> None:
     """A new image, and an argument more."""
-    await edit(scene, "/spec/template/spec/containers/0/image", "gcr.io/gke-on-prem-release/etcd:next")
-    await edit(scene, "/spec/template/spec/containers/0/args/-", "--snapshot-count=50000", op="add")
+    await edit(product, "/spec/template/spec/containers/0/image", "gcr.io/gke-on-prem-release/etcd:next")
+    await edit(product, "/spec/template/spec/containers/0/args/-", "--snapshot-count=50000", op="add")
 
 
-async def undo_the_upgrade(scene: Scene, before: Object) -> None:
+async def undo_the_upgrade(product: ProductHarness, before: Object) -> None:
     """The template as it was before, and the strategy that it had: what `left` asks a person for."""
-    await edit(scene, "/spec/template", before["spec"]["template"])
-    await edit(scene, "/spec/updateStrategy", before["spec"]["updateStrategy"])
+    await edit(product, "/spec/template", before["spec"]["template"])
+    await edit(product, "/spec/updateStrategy", before["spec"]["updateStrategy"])
 
 
-async def pod_uids(scene: Scene) -> dict[str, str]:
+async def pod_uids(product: ProductHarness) -> dict[str, str]:
     """Every etcd pod and its uid."""
-    pods = await scene.cluster.find(POD, NAMESPACE, labels="app=kube-etcd")
+    pods = await product.cluster.find(POD, NAMESPACE, labels="app=kube-etcd")
     return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in pods}
 
 
-async def record_of(scene: Scene) -> Record:
+async def record_of(product: ProductHarness) -> Record:
     """The record as it stands."""
-    found = await scene.cluster.get(CONFIG_MAP, RECORD, NAMESPACE)
+    found = await product.cluster.get(CONFIG_MAP, RECORD, NAMESPACE)
     assert found is not None
     return Record.from_data(found["data"])
 
 
-async def asked(scene: Scene, handle: Handle) -> Progress:
+async def asked(product: ProductHarness, handle: Handle) -> Progress:
     """Wait until it waits for somebody's word."""
 
     async def asks() -> bool:
-        return (await scene.progress(handle)).waiting_for is not None
+        return (await product.progress(handle)).waiting_for is not None
 
     await until(asks, within=WITHIN)
-    return await scene.progress(handle)
+    return await product.progress(handle)
 
 
-async def nothing_left(scene: Scene) -> None:
+async def nothing_left(product: ProductHarness) -> None:
     """No record, no utility Pod, no annotation; every pod has the flag of the template, or the ConfigMap with it."""
-    assert await scene.cluster.get(CONFIG_MAP, RECORD, NAMESPACE) is None
-    for pod in await scene.cluster.find(POD, NAMESPACE):
+    assert await product.cluster.get(CONFIG_MAP, RECORD, NAMESPACE) is None
+    for pod in await product.cluster.find(POD, NAMESPACE):
         assert not pod["metadata"]["name"].startswith("etcd-utility")
-    for node in await scene.cluster.find(NODE):
+    for node in await product.cluster.find(NODE):
         ours = [k for k in node["metadata"].get("annotations") or {} if k.startswith("replace-etcd/")]
         assert not ours, node["metadata"]["name"]
-    for pod in await scene.cluster.find(POD, NAMESPACE, labels="app=kube-etcd"):
+    for pod in await product.cluster.find(POD, NAMESPACE, labels="app=kube-etcd"):
         config_maps = names_in(pod["spec"], pod["spec"]["containers"][0]["name"])
         assert config_maps == [OPTIONS] or flag_in(pod) == "new", pod["metadata"]["name"]
 

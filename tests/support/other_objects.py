@@ -10,20 +10,20 @@ from typing import Any
 from lab.fixture.names import NODES
 from lab.kube_client import ApiError
 from replace_etcd.models.plan import Plan, Verdict
-from tests.support.preflight_in_lab import Looking
+from tests.support.activity_harness import ActivityHarness
 
 SLEEPER = {"name": "main", "image": "registry.example/x:1", "command": ["/bin/sh", "-c", "sleep infinity"]}
 
 
 @asynccontextmanager
-async def there_is(look: Looking, resource: str, body: Any, namespace: str) -> AsyncIterator[None]:
+async def there_is(harness: ActivityHarness, resource: str, body: Any, namespace: str) -> AsyncIterator[None]:
     """An object, until the block ends; it is gone then."""
-    made = await look.admin.create(resource, body, namespace)
+    made = await harness.kube.create(resource, body, namespace)
     name = made["metadata"]["name"]
     yield
-    await look.admin.delete(resource, name, namespace)
+    await harness.kube.delete(resource, name, namespace)
     async with asyncio.timeout(60):
-        while await look.admin.find(resource, name, namespace):  # noqa: ASYNC110 - no watch over one object
+        while await harness.kube.find(resource, name, namespace):  # noqa: ASYNC110 - no watch over one object
             await asyncio.sleep(0.1)
 
 
@@ -47,7 +47,7 @@ def pod_on(node: str, name: str, **spec: Any) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def other_etcd(look: Looking, namespace: str, *, ready: bool) -> AsyncIterator[None]:
+async def other_etcd(harness: ActivityHarness, namespace: str, *, ready: bool) -> AsyncIterator[None]:
     """The etcd of another user cluster, on the node of kube-etcd-1."""
     labels = {"app": "kube-etcd"}
     failing = {} if ready else {"readinessProbe": {"exec": {"command": ["false"]}}}
@@ -55,20 +55,20 @@ async def other_etcd(look: Looking, namespace: str, *, ready: bool) -> AsyncIter
     spec = {"containers": [container], "nodeName": NODES[1], "terminationGracePeriodSeconds": 1}
     template = {"metadata": {"labels": labels}, "spec": spec}
     shape = {"replicas": 1, "serviceName": "x", "selector": {"matchLabels": labels}, "template": template}
-    await look.admin.create("statefulsets", named("kube-etcd") | {"spec": shape}, namespace)
+    await harness.kube.create("statefulsets", named("kube-etcd") | {"spec": shape}, namespace)
     async with asyncio.timeout(60):
-        while not await _is_as_wished(look, namespace, ready=ready):  # noqa: ASYNC110 - one object, some moments
+        while not await _is_as_wished(harness, namespace, ready=ready):  # noqa: ASYNC110 - one object, some moments
             await asyncio.sleep(0.1)
     yield
-    await look.admin.delete("statefulsets", "kube-etcd", namespace)
+    await harness.kube.delete("statefulsets", "kube-etcd", namespace)
     async with asyncio.timeout(60):
-        while await look.admin.find("pods", "kube-etcd-0", namespace):
+        while await harness.kube.find("pods", "kube-etcd-0", namespace):
             with suppress(ApiError):
-                await look.admin.delete("pods", "kube-etcd-0", namespace, None, gracePeriodSeconds="0")
+                await harness.kube.delete("pods", "kube-etcd-0", namespace, None, gracePeriodSeconds="0")
             await asyncio.sleep(0.1)
 
 
-async def _is_as_wished(look: Looking, namespace: str, *, ready: bool) -> bool:
-    pod = await look.admin.find("pods", "kube-etcd-0", namespace) or {"status": {}}
+async def _is_as_wished(harness: ActivityHarness, namespace: str, *, ready: bool) -> bool:
+    pod = await harness.kube.find("pods", "kube-etcd-0", namespace) or {"status": {}}
     statuses = pod["status"].get("containerStatuses") or []
     return bool(statuses) and "running" in statuses[0]["state"] and statuses[0]["ready"] is ready

@@ -9,28 +9,28 @@ from pathlib import Path
 
 from lab.binaries import control_plane_folder
 from tests.support.documents import ROOT, page
-from tests.support.scene import NAMESPACE, WITHIN, Scene
+from tests.support.product import NAMESPACE, WITHIN, ProductHarness
 
 SCRIPT = ROOT / "deploy/restore/restore.sh"
 IMAGE = "gcr.io/gke-on-prem-release/etcd-util:latest"
 
 
-async def saved_from(scene: Scene, survivor: str, directory: Path) -> Path:
+async def saved_from(product: ProductHarness, survivor: str, directory: Path) -> Path:
     """What the last member has, by the command of the guide."""
     guide = page("restore").replace("USER_CLUSTER", NAMESPACE).replace("kube-etcd-2", survivor)
     (words,) = re.findall(r"   (kubectl -n \S+ exec .*?) > last\.db", guide, re.DOTALL)
-    code, said = await typed(scene, directory, "sh", "-c", f"{words} > last.db")
+    code, said = await typed(product, directory, "sh", "-c", f"{words} > last.db")
     assert code == 0, said
     return directory / "last.db"
 
 
-async def typed(scene: Scene, directory: Path, *words: str | Path) -> tuple[int, str]:
+async def typed(product: ProductHarness, directory: Path, *words: str | Path) -> tuple[int, str]:
     """Exit code and words of a command, as a person types it."""
     path = f"{control_plane_folder()}:{os.environ['PATH']}"
     process = await asyncio.create_subprocess_exec(
         *words,
         cwd=directory,
-        env={"PATH": path, "KUBECONFIG": str(scene.lab.kubeconfig), "HOME": str(directory)},
+        env={"PATH": path, "KUBECONFIG": str(product.lab.kubeconfig), "HOME": str(directory)},
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )

@@ -12,7 +12,7 @@ import pytest
 
 from lab.models import Fault
 from lab.options import LabOptions
-from tests.support.scene import REAL
+from tests.support.product import REAL
 
 FAULTS: tuple[Fault, ...] = ("corrupt-wal", "corrupt-db", "wipe", "hang")
 REPLICAS = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")

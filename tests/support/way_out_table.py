@@ -14,9 +14,9 @@ from unittest import mock
 from lab.kube_client import ApiError
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.way_out import WayOut
+from tests.support.activity_harness import activities_in_lab
 from tests.support.lab.kubectl import Kubectl
-from tests.support.preflight_in_lab import looking
-from tests.support.scene import NAMESPACE, nothing_lost
+from tests.support.product import NAMESPACE, nothing_lost
 from tests.support.waiting import until
 from tests.support.way_out import check_of, paste
 
@@ -32,11 +32,11 @@ class Row:
     way_out: str
     """The function that builds it, as in `tests.support.way_out`."""
     check: str
-    produce: Callable[["Bench"], Awaitable[None]]
-    """Template and strategy are restored after the row; anything else by `bench.undo`."""
+    produce: Callable[["RowContext"], Awaitable[None]]
+    """Template and strategy are restored after the row; anything else by `context.undo`."""
     editor: str = ""
     """A script of sed that does what the sentence asks of the person in `kubectl edit`."""
-    repair: Callable[["Bench"], Awaitable[None]] | None = None
+    repair: Callable[["RowContext"], Awaitable[None]] | None = None
     """What else the sentence asks for, before the commands."""
     only_reads: bool = False
     """Whether the commands only show something, so that the plan stays the same."""
@@ -45,12 +45,13 @@ class Row:
     request: dict = field(default_factory=dict)
 
 
-class Bench:
+class RowContext:
     """The lab, and the helpers with which a row produces its situation."""
 
-    def __init__(self, look, failed, home):
-        self.look, self.admin, self.lab, self.failed, self.home = look, look.admin, look.lab, failed, home
-        self.kubectl = Kubectl(look.lab.kubeconfig, NAMESPACE, home)
+    def __init__(self, harness, failed, home):
+        self.harness, self.kube, self.lab = harness, harness.kube, harness.lab
+        self.failed, self.home = failed, home
+        self.kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, home)
         self.undo = AsyncExitStack()
         self._is_damaged = False
 
@@ -61,12 +62,12 @@ class Bench:
         self._is_damaged = True
 
     async def stateful_set(self):
-        return await self.admin.get("statefulsets", "kube-etcd", NAMESPACE)
+        return await self.kube.get("statefulsets", "kube-etcd", NAMESPACE)
 
     async def patch(self, change):
         """A JSON patch or a strategic merge patch of the StatefulSet."""
         kind = None if isinstance(change, list) else STRATEGIC
-        await self.admin.patch("statefulsets", "kube-etcd", change, NAMESPACE, content_type=kind)
+        await self.kube.patch("statefulsets", "kube-etcd", change, NAMESPACE, content_type=kind)
 
     async def set_strategy(self, strategy):
         await self.patch([{"op": "replace", "path": "/spec/updateStrategy", "value": strategy}])
@@ -84,12 +85,12 @@ class Bench:
 
         async def delete():
             try:
-                await self.admin.delete(resource, body["metadata"]["name"], namespace)
+                await self.kube.delete(resource, body["metadata"]["name"], namespace)
             except ApiError as error:
                 if error.code != 404:
                     raise
 
-        await self.admin.create(resource, body, namespace)
+        await self.kube.create(resource, body, namespace)
         self.undo.push_async_callback(delete)
 
     async def settled(self):
@@ -105,7 +106,7 @@ class Bench:
         """Wait until a member has a pod again, in which etcd has ended."""
 
         async def crashed():
-            pod = await self.admin.find("pods", name, NAMESPACE)
+            pod = await self.kube.find("pods", name, NAMESPACE)
             if pod is None or "deletionTimestamp" in pod["metadata"]:
                 return False
             statuses = pod["status"].get("containerStatuses") or []
@@ -123,74 +124,74 @@ class Bench:
 
     def without_rights_on(self, resource):
         """Let the preflight find that the worker has no right on a resource, until the row ends."""
-        permitted = self.look.cluster.permitted
+        permitted = self.harness.cluster.permitted
 
         async def limited(verb, group, plural, *others, **named):
             return plural != resource and await permitted(verb, group, plural, *others, **named)
 
-        self.undo.enter_context(mock.patch.object(self.look.cluster, "permitted", limited))
+        self.undo.enter_context(mock.patch.object(self.harness.cluster, "permitted", limited))
 
 
 @asynccontextmanager
-async def judged_bench(options, failed, home):
+async def judged_context(options, failed, home):
     """A bench under a writer; at its end no survivor has restarted, and no write is lost."""
-    async with looking(options) as look:
-        bench = Bench(look, failed, home)
-        await bench.set_strategy(HELD_BACK)
-        await look.lab.start_traffic()
-        yield bench
-        await look.lab.stop_traffic()
-        nothing_lost(await look.lab.report())
+    async with activities_in_lab(options) as harness:
+        context = RowContext(harness, failed, home)
+        await context.set_strategy(HELD_BACK)
+        await harness.lab.start_traffic()
+        yield context
+        await harness.lab.stop_traffic()
+        nothing_lost(await harness.lab.report())
 
 
-async def play(bench, rows):
+async def run_rows(context, rows):
     """Play the rows in turn; an error names its row."""
     for row in rows:
-        template = (await bench.stateful_set())["spec"]["template"]
+        template = (await context.stateful_set())["spec"]["template"]
         try:
-            async with bench.undo:
-                await _play(bench, row)
+            async with context.undo:
+                await _run_row(context, row)
         except Exception as error:
             error.add_note(f"in the row of {row.way_out}: {row.produce.__name__}")
             raise
-        await _restore(bench, template)
+        await _restore(context, template)
 
 
-async def _play(bench, row):
+async def _run_row(context, row):
     if not row.begins_whole:
-        await bench.damage()
-    await row.produce(bench)
-    await bench.damage()
-    plan, built = await _plan(bench, row)
+        await context.damage()
+    await row.produce(context)
+    await context.damage()
+    plan, built = await _plan(context, row)
     check = check_of(plan, row.check)
     assert (row.way_out, check.commands) in built, check
     if row.repair:
-        await row.repair(bench)
+        await row.repair(context)
     for command in check.commands:
-        before = await _inputs_of_pods(bench)
-        await paste([command], bench.lab.kubeconfig, bench.home, KUBE_EDITOR=f"sed -i '{row.editor}'")
-        if await _inputs_of_pods(bench) != before:
-            assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE, command
+        before = await _inputs_of_pods(context)
+        await paste([command], context.lab.kubeconfig, context.home, KUBE_EDITOR=f"sed -i '{row.editor}'")
+        if await _inputs_of_pods(context) != before:
+            assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE, command
     if row.only_reads:
         return
-    await bench.pod_has_crashed(bench.failed)
-    again, _ = await _plan(bench, row)
+    await context.pod_has_crashed(context.failed)
+    again, _ = await _plan(context, row)
     assert again.target is not None, again.refusals
     assert check.verdict is Verdict.REFUSE or check_of(again, row.check).verdict is Verdict.OK
 
 
-async def _inputs_of_pods(bench):
+async def _inputs_of_pods(context):
     """The template and its ConfigMaps: a change of either may start a rollout."""
-    template = (await bench.stateful_set())["spec"]["template"]
-    config_maps = await bench.admin.list("configmaps", NAMESPACE)
+    template = (await context.stateful_set())["spec"]["template"]
+    config_maps = await context.kube.list("configmaps", NAMESPACE)
     return template, [
         each.get("data") for each in config_maps if f"'{each['metadata']['name']}'" in str(template)
     ]
 
 
-async def _plan(bench, row):
+async def _plan(context, row):
     """The plan, and each way out that was built for it, as its function and its commands."""
-    await bench.settled()
+    await context.settled()
     built, construct = [], WayOut.__init__
 
     def noted(self, **fields):
@@ -200,10 +201,10 @@ async def _plan(bench, row):
         construct(self, **fields)
 
     with mock.patch.object(WayOut, "__init__", noted):
-        return await bench.look.plan(**row.request), built
+        return await context.harness.plan(**row.request), built
 
 
-async def _restore(bench, template):
+async def _restore(context, template):
     changes = {"/spec/updateStrategy": HELD_BACK, "/spec/template": template}
-    await bench.patch([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
-    await bench.settled()
+    await context.patch([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
+    await context.settled()

@@ -9,26 +9,19 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from temporalio.client import Client
-from temporalio.contrib.pydantic import pydantic_data_converter
-from temporalio.testing import ActivityEnvironment
 
-from activities.preflight import PreflightActivities
 from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
-from lab.temporal_server import running_temporal
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Plan
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.rights import Right
-from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from tests.support.activity_harness import ActivityHarness
+from tests.support.backends.lab import connected_to
 from tests.support.lab.kubectl import Kubectl
-from tests.support.preflight_in_lab import IDENTITY, NoRuns
+from tests.support.product import NAMESPACE, ProductHarness, running_product
 from tests.support.rbac import DRAINS_NODES, FILE
-from tests.support.scene import NAMESPACE, Scene, worker_of
 
 ACCOUNT = "replace-etcd"
 USER = f"system:serviceaccount:{ACCOUNT}:{ACCOUNT}"
@@ -59,10 +52,7 @@ class Identity:
         """What a preflight under this identity says."""
         cluster = await connect(str(self.kubeconfig), None)
         try:
-            tools = Toolbox(cluster, Settings(failure_probe_seconds=0), IDENTITY, NoRuns())
-            request = ReplacementRequest.model_validate({"user_cluster": NAMESPACE, **fields})
-            preflight = PreflightActivities(tools).preflight
-            return (await ActivityEnvironment().run(preflight, request)).plan
+            return await ActivityHarness(cluster).plan(**fields)
         finally:
             await cluster.close()
 
@@ -125,7 +115,7 @@ async def identity(
 
 
 @asynccontextmanager
-async def scene(who: Identity, directory: Path) -> AsyncIterator[Scene]:
+async def product_with_account(who: Identity, directory: Path) -> AsyncIterator[ProductHarness]:
     """A worker of this identity, which keeps snapshots, and whose janitor looks only where the settings say."""
     snapshots = directory / "snapshots"
     snapshots.mkdir()
@@ -135,13 +125,8 @@ async def scene(who: Identity, directory: Path) -> AsyncIterator[Scene]:
         "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "1",
         "REPLACE_ETCD_SNAPSHOT_DIR": str(snapshots),
     }
-    async with running_temporal(directory) as temporal:
-        worker = worker_of(temporal, who.lab, directory, environment)
-        await worker.start()
-        client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
-        cluster = await connect(str(who.lab.kubeconfig), None)
-        try:
-            yield Scene(who.lab, client, cluster, worker)
-        finally:
-            await cluster.close()
-            await worker.stop(grace=5.0)
+    async with (
+        running_product(connected_to(who.lab), directory) as product,
+        product.with_worker(**environment),
+    ):
+        yield product

@@ -42,6 +42,6 @@ async def lab(lab_directory: Path) -> AsyncIterator[LabClient]:
 
 @pytest.fixture
 async def client(lab_directory: Path) -> AsyncIterator[KubeClient]:
-    """The administrator's connection; it takes the place of tests/lab's, and so `world` lives in the lab."""
+    """The administrator's connection; it takes the place of tests/lab's, and so `scratch` lives in the lab."""
     async with KubeClient.from_kubeconfig(Layout(lab_directory).kubeconfig) as connected:
         yield connected

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 Json = dict[str, Any]
 
@@ -17,16 +17,20 @@ def shell(script: str) -> list[str]:
     return ["/bin/sh", "-c", script]
 
 
-async def start(world: World, name: str = "p", command: list[str] | None = None, **spec: Any) -> Json:
+async def start(
+    scratch: ScratchNamespace, name: str = "p", command: list[str] | None = None, **spec: Any
+) -> Json:
     """Create a pod on node-1 and wait until it is Ready."""
-    await create(world, name, command, **spec)
-    return await world.until(ready, "pods", name)
+    await create(scratch, name, command, **spec)
+    return await scratch.until(ready, "pods", name)
 
 
-async def create(world: World, name: str = "p", command: list[str] | None = None, **spec: Any) -> Json:
+async def create(
+    scratch: ScratchNamespace, name: str = "p", command: list[str] | None = None, **spec: Any
+) -> Json:
     """Create a pod on node-1."""
     container = {"command": command or OBEDIENT, **spec.pop("container", {})}
-    return await world.pod(name, container=container, **{"nodeName": "node-1", **spec})
+    return await scratch.pod(name, container=container, **{"nodeName": "node-1", **spec})
 
 
 def ready(pod: Json) -> bool:

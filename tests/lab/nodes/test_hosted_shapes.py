@@ -18,7 +18,7 @@ from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
 from tests.support.lab.remote_exec import execute
-from tests.support.scene import REAL
+from tests.support.product import REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces")]

@@ -30,7 +30,7 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.temporal.search_attributes import PHASE
 from tests.robustness.explorer.story import RunStory
 from tests.robustness.standstill import while_it_comes_on
-from tests.support.faults.system import System
+from tests.support.faults.run_context import RunContext
 
 STANDSTILL = 600.0
 """So long may the history of a run stay as it is, on the slowest machine."""
@@ -55,8 +55,8 @@ class NoEnd(Exception):
 class Conclusion:
     """Sees one run to its end."""
 
-    def __init__(self, system: System, story: RunStory, pinned: str) -> None:
-        self._system = system
+    def __init__(self, context: RunContext, story: RunStory, pinned: str) -> None:
+        self._context = context
         self._story = story
         self._pinned = pinned
         self._told: set[str] = set()
@@ -82,10 +82,10 @@ class Conclusion:
                     await self._let_go_on(workflow_id)
                 return False
             await self._tell_outcome()
-            record = await self._system.record()
+            record = await self._context.record()
             if record is not None and record.outcome is None:
                 return False  # the janitor's
-            members = await self._system.lab.members()
+            members = await self._context.lab.members()
         except AWAY as error:
             self._story.tell(f"cannot be seen: {type(error).__name__} {error}")
             return False
@@ -104,19 +104,19 @@ class Conclusion:
 
     async def _running(self) -> list[str]:
         """Every run for this user cluster. Visibility lags behind, so the newest run is asked for itself."""
-        place, newest = self._system.place, await newest_run(self._system)
+        place, newest = self._context.place, await newest_run(self._context)
         self._length = newest.run_id, newest.history_length
         if is_running(newest) and newest.typed_search_attributes.get(PHASE) != Phase.HELD:
             return [place.workflow_id]  # the others can wait: to list them is most of Temporal's work here
-        listing = self._system.client.list_workflows(OPEN)
+        listing = self._context.client.list_workflows(OPEN)
         found = {item.id async for item in listing if place.namespace in item.id.split(".")}
         return sorted(found | ({place.workflow_id} if is_running(newest) else set()))
 
     async def _let_go_on(self, workflow_id: str) -> None:
         """Where it waits for people, they say `retry`."""
-        if not workflow_id.startswith(self._system.place.workflow_id):
+        if not workflow_id.startswith(self._context.place.workflow_id):
             return
-        handle = self._system.client.get_workflow_handle(workflow_id)
+        handle = self._context.client.get_workflow_handle(workflow_id)
         phase = (await handle.describe()).typed_search_attributes.get(PHASE)
         if phase != Phase.HELD:  # a question to each run at each look would be most of its worker's work
             return
@@ -126,7 +126,7 @@ class Conclusion:
         self._retries += 1
         if self._retries > MOST_RETRIES:
             raise NoEnd(f"it holds again after {MOST_RETRIES} times `retry`")
-        record = await self._system.record()
+        record = await self._context.record()
         self._story.tell(f"holds: {record.reason if record else 'there is no record'}; told retry")
         with suppress(WorkflowUpdateFailedError):
             await handle.execute_update(
@@ -137,29 +137,29 @@ class Conclusion:
         self._starts += 1
         if self._starts > MOST_STARTS:
             raise NoEnd(f"unfinished after {MOST_STARTS} more starts: {self._story.outcomes[-1:]}")
-        self._story.tell(f"unfinished: started again, run {await self._system.start()}")
+        self._story.tell(f"unfinished: started again, run {await self._context.start()}")
 
     async def _tell_outcome(self) -> None:
         """Once for each run that has ended."""
-        description = await newest_run(self._system)
+        description = await newest_run(self._context)
         if description.run_id in self._told:
             return
         self._told.add(description.run_id)
-        outcome, reason = await _outcome(self._system, description.run_id)
+        outcome, reason = await _outcome(self._context, description.run_id)
         self._story.outcomes.append(outcome)
         self._story.tell(f"run {description.run_id} ended: {outcome} {reason}")
 
     async def _where(self) -> str:
         with suppress(*AWAY):
             running = await self._running()
-            record = await self._system.record()
+            record = await self._context.record()
             return f"running {running}, record {record.phase if record else None}, {self._story.outcomes}"
         return "nothing answers"
 
 
-async def newest_run(system: System) -> WorkflowExecutionDescription:
+async def newest_run(context: RunContext) -> WorkflowExecutionDescription:
     """The newest run of the replacement, as Temporal describes it."""
-    handle = system.client.get_workflow_handle(system.place.workflow_id)
+    handle = context.client.get_workflow_handle(context.place.workflow_id)
     return await handle.describe(rpc_timeout=ANSWER_WITHIN)
 
 
@@ -168,19 +168,19 @@ def is_running(run: WorkflowExecutionDescription) -> bool:
     return run.status is WorkflowExecutionStatus.RUNNING
 
 
-async def until_nothing_runs(system: System) -> None:
+async def until_nothing_runs(context: RunContext) -> None:
     """Until nothing runs, for a while, and no replacement is unfinished: a fault that comes later meets nobody."""
     seen = 0
     while seen < STILL:
         await asyncio.sleep(1.0)
         with suppress(*AWAY):
-            idle = not is_running(await newest_run(system)) and await system.record() is None
+            idle = not is_running(await newest_run(context)) and await context.record() is None
             seen = seen + 1 if idle else 0
 
 
-async def _outcome(system: System, run_id: str) -> tuple[str, str]:
-    handle = system.client.get_workflow_handle(
-        system.place.workflow_id, run_id=run_id, result_type=ReplacementResult
+async def _outcome(context: RunContext, run_id: str) -> tuple[str, str]:
+    handle = context.client.get_workflow_handle(
+        context.place.workflow_id, run_id=run_id, result_type=ReplacementResult
     )
     try:
         result = await handle.result(follow_runs=False)

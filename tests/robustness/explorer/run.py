@@ -32,8 +32,8 @@ from tests.robustness.standstill import while_it_comes_on
 from tests.support.faults.judge import Look, Story
 from tests.support.faults.model import Open, running_models
 from tests.support.faults.observations import Watcher, ended_orders, look, sightings
+from tests.support.faults.run_context import RunContext, run_in_lab
 from tests.support.faults.schedule import CRASHES, SHARED, Fault, Moment, Schedule, schedule_of
-from tests.support.faults.system import System, running_system
 from tests.support.faults.user_cluster import FAILED
 from tests.support.faults.verdict import ending, verdict
 
@@ -46,16 +46,16 @@ COULD_NOT = (*AWAY, WorkflowUpdateFailedError, WorkflowAlreadyStartedError)
 
 
 async def explore(
-    schedule: Schedule, opened: AbstractAsyncContextManager[System], etcd: str, directory: Path
+    schedule: Schedule, opened: AbstractAsyncContextManager[RunContext], etcd: str, directory: Path
 ) -> RunStory:
     """One run, from an empty system to the verdict."""
     began = time.monotonic()
     story = RunStory(schedule, etcd, lambda: time.monotonic() - began)
     try:
-        async with opened as system:
+        async with opened as context:
             began = time.monotonic()
-            await _play(system, schedule, story)
-            system.is_as_new = story.clean and not story.excuses().budget_lost
+            await _play(context, schedule, story)
+            context.is_as_new = story.clean and not story.excuses().budget_lost
     except Exception as error:
         trace = "".join(traceback.format_exception(error)[-3:])
         story.findings.append(f"the run broke off: {trace}")
@@ -65,24 +65,24 @@ async def explore(
     return story
 
 
-async def _play(system: System, schedule: Schedule, story: RunStory) -> None:
-    system.replica, system.request = schedule.replica, schedule.request
-    await system.lab.start_traffic(2)
-    while not (members := await system.lab.members()):  # noqa: ASYNC110 - an election announces nothing
+async def _play(context: RunContext, schedule: Schedule, story: RunStory) -> None:
+    context.replica, context.request = schedule.replica, schedule.request
+    await context.lab.start_traffic(2)
+    while not (members := await context.lab.members()):  # noqa: ASYNC110 - an election announces nothing
         await asyncio.sleep(AGAIN)
     pinned = next(member.id for member in members if member.name == schedule.replica)
-    await system.lab.destroy(schedule.replica, schedule.damage)
-    evidence = await system.lab.evidence()  # its member list is empty where the leader has just died
-    before = await look(system, evidence.model_copy(update={"members": members}))
-    watcher = Watcher(system, story.clock)
+    await context.lab.destroy(schedule.replica, schedule.damage)
+    evidence = await context.lab.evidence()  # its member list is empty where the leader has just died
+    before = await look(context, evidence.model_copy(update={"members": members}))
+    watcher = Watcher(context, story.clock)
     watching = asyncio.create_task(watcher.watch())
     try:
-        story.tell(f"started, run {await system.start()}")
-        await _carry_out(system, schedule, story)
-        await Conclusion(system, story, pinned).reach()
-        await system.lab.stop_traffic()
+        story.tell(f"started, run {await context.start()}")
+        await _carry_out(context, schedule, story)
+        await Conclusion(context, story, pinned).reach()
+        await context.lab.stop_traffic()
         keeps = schedule.request.get("pod_disruption_budget") == "keep"
-        story.findings = await _judge(system, story, watcher, before, pinned, keeps)
+        story.findings = await _judge(context, story, watcher, before, pinned, keeps)
     except NoEnd as no_end:
         story.findings.append(str(no_end))
     finally:
@@ -90,15 +90,15 @@ async def _play(system: System, schedule: Schedule, story: RunStory) -> None:
         await asyncio.gather(watching, return_exceptions=True)
 
 
-async def _carry_out(system: System, schedule: Schedule, story: RunStory) -> None:
+async def _carry_out(context: RunContext, schedule: Schedule, story: RunStory) -> None:
     """Every fault at its moment; one whose moment has not come when nothing runs, or nothing new, is left out."""
-    faults = [asyncio.create_task(_one(system, story, *item)) for item in schedule.faults]
+    faults = [asyncio.create_task(_one(context, story, *item)) for item in schedule.faults]
     acting = asyncio.create_task(asyncio.wait(faults))
-    over = asyncio.create_task(until_nothing_runs(system))
+    over = asyncio.create_task(until_nothing_runs(context))
     first = asyncio.wait({acting, over}, return_when=asyncio.FIRST_COMPLETED)
     try:
         with suppress(TimeoutError):
-            await while_it_comes_on(first, lambda: len(system.requests.counts), standstill=STANDSTILL)
+            await while_it_comes_on(first, lambda: len(context.requests.counts), standstill=STANDSTILL)
     finally:
         await cancelled(over, acting, *faults)
     for task in faults:
@@ -107,38 +107,38 @@ async def _carry_out(system: System, schedule: Schedule, story: RunStory) -> Non
     story.tell("every fault is lifted")
 
 
-async def _one(system: System, story: RunStory, moment: Moment, fault: Fault) -> None:
-    await system.reach(moment)
+async def _one(context: RunContext, story: RunStory, moment: Moment, fault: Fault) -> None:
+    await context.reach(moment)
     story.acted(fault)
     try:
-        became = await actors()[fault.kind](system, fault)
+        became = await actors()[fault.kind](context, fault)
     except COULD_NOT as error:
         became = f"could not: {type(error).__name__} {error}"
     story.became(fault, became)
 
 
 async def _judge(
-    system: System, story: RunStory, watcher: Watcher, before: Look, pinned: str, keeps_budget: bool
+    context: RunContext, story: RunStory, watcher: Watcher, before: Look, pinned: str, keeps_budget: bool
 ) -> list[str]:
     """What is to come back may take a moment; what must never have happened is found all the same."""
     findings = [""]
     end = time.monotonic() + SETTLED_WITHIN
     while findings and time.monotonic() < end:
-        evidence = await system.lab.evidence()
+        evidence = await context.lab.evidence()
         seen = Story(
-            failed=system.replica,
+            failed=context.replica,
             pinned=pinned,
             before=before,
-            after=await look(system, evidence),
+            after=await look(context, evidence),
             outcome=ending([member.id for member in evidence.members], pinned),
-            removed=tuple(removals(system.requests.commands)),
+            removed=tuple(removals(context.requests.commands)),
             sightings=sightings(evidence),
             acknowledged=frozenset(evidence.acknowledged),
             read={name: frozenset(keys) for name, keys in evidence.read.items()},
         )
         try:
             watcher.observations.ended = await ended_orders(
-                system.client, system.place.namespace, watcher.observations.entries
+                context.client, context.place.namespace, watcher.observations.entries
             )
         except RPCError as error:  # a busy development server forgets its namespace for some seconds
             findings = [f"Temporal does not tell the histories: {error}"]
@@ -205,8 +205,8 @@ async def _in_a_lab(wanted: argparse.Namespace, seed: int, directory: Path) -> R
     oldest = etcd == distributed_etcd_folder()
     schedule = schedule_of(seed, without=CRASHES if oldest else ())
     options = LabOptions(etcd=etcd, kubernetes=wanted.kubernetes, pod_management=schedule.pod_management)
-    system = running_system(options, directory)
-    return await explore(schedule, system, "3.5.1" if oldest else etcd.name, directory)
+    context = run_in_lab(options, directory)
+    return await explore(schedule, context, "3.5.1" if oldest else etcd.name, directory)
 
 
 async def _with_a_model(opened: Open, seed: int, directory: Path) -> RunStory:

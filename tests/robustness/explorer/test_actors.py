@@ -11,8 +11,8 @@ from temporalio.api.workflowservice.v1 import GetSystemInfoRequest
 from lab.fixture.names import REPLICAS
 from lab.options import LabOptions
 from tests.robustness.explorer.actors import actors
+from tests.support.faults.run_context import RunContext, run_in_lab
 from tests.support.faults.schedule import Fault
-from tests.support.faults.system import System, running_system
 
 WITHIN = 120.0
 LONG = 600.0
@@ -35,19 +35,19 @@ CRASHES = [Fault("temporal-kill", LONG), Fault("api-kill", LONG), Fault("workers
 @pytest.mark.needs("namespaces")
 async def test_faults_that_are_broken_off_are_lifted(tmp_path: Path) -> None:
     async with (
-        running_system(LabOptions(kubernetes="simulated"), tmp_path) as system,
+        run_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as context,
         asyncio.timeout(WITHIN * 2),
     ):
-        members = await system.lab.members()
-        await break_off(system, FAULTS)
-        await break_off(system, CRASHES)
-        await whole(system, len(members))
-        assert all(not rules for rules in system.proxy.rules.values())
+        members = await context.lab.members()
+        await break_off(context, FAULTS)
+        await break_off(context, CRASHES)
+        await whole(context, len(members))
+        assert all(not rules for rules in context.proxy.rules.values())
 
 
-async def break_off(system: System, faults: list[Fault]) -> None:
+async def break_off(context: RunContext, faults: list[Fault]) -> None:
     """All at once, and stopped as soon as each has begun."""
-    tasks = [asyncio.create_task(actors()[fault.kind](system, fault)) for fault in faults]
+    tasks = [asyncio.create_task(actors()[fault.kind](context, fault)) for fault in faults]
     _, pending = await asyncio.wait(tasks, timeout=1.0)
     assert len(pending) == len(tasks), "each of them lasts"
     for task in tasks:
@@ -56,12 +56,12 @@ async def break_off(system: System, faults: list[Fault]) -> None:
         assert isinstance(result, asyncio.CancelledError)
 
 
-async def whole(system: System, members: int) -> None:
+async def whole(context: RunContext, members: int) -> None:
     """Temporal, the API server, the workers and every member answer; every node agent runs."""
-    await system.client.workflow_service.get_system_info(GetSystemInfoRequest(), retry=True)
-    status = await system.lab.status()
+    await context.client.workflow_service.get_system_info(GetSystemInfoRequest(), retry=True)
+    status = await context.lab.status()
     assert all(status.agents.values())
-    while sum(member.healthy for member in (await system.lab.status()).members) < members:  # noqa: ASYNC110
+    while sum(member.healthy for member in (await context.lab.status()).members) < members:  # noqa: ASYNC110
         await asyncio.sleep(0.2)
-    while not all(worker.is_awake for worker in system.workers):  # noqa: ASYNC110
+    while not all(worker.is_awake for worker in context.workers):  # noqa: ASYNC110
         await asyncio.sleep(0.2)

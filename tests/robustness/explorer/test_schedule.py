@@ -7,8 +7,8 @@ from collections import Counter
 from replace_etcd.models.request import ReplacementRequest
 from tests.robustness.explorer.actors import actors
 from tests.support.declared import ON_THE_WAY
+from tests.support.faults.run_context import LIMITS
 from tests.support.faults.schedule import CRASHES, KINDS, STEPS, schedule_of
-from tests.support.faults.system import LIMITS
 
 SEEDS = range(400)
 HURTS = ("survivor-kill", "survivor-pause", "survivor-cut")

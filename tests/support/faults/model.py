@@ -13,23 +13,24 @@ from pathlib import Path
 
 from lab.fixture.names import REPLICAS
 from lab.models import Evidence, Member, Seen
-from lab.temporal_server import TemporalServer
+from tests.support.backends.model import FailedModelCluster, ModelBackend
 from tests.support.faults import user_cluster
 from tests.support.faults.killer import Mortal
 from tests.support.faults.membership import Refused, TimedOut
 from tests.support.faults.nodes import ModelCluster
-from tests.support.faults.room import RoomCluster, RoomStage, a_room, worker
+from tests.support.faults.run_context import WORKERS, Place, RunContext
 from tests.support.faults.schedule import Schedule
-from tests.support.faults.system import WORKERS, Place, System
+from tests.support.faults.workers import matrix_worker
+from tests.support.product import ProductHarness, product_on_model
 
 JANITOR_SECONDS = 5
-Open = Callable[[Schedule], AbstractAsyncContextManager[System]]
+Open = Callable[[Schedule], AbstractAsyncContextManager[RunContext]]
 
 
 class ModelLab:
     """What a lab's client offers, as far as a model has it; its member has failed, and somebody writes, already."""
 
-    def __init__(self, cluster: RoomCluster, model: ModelCluster) -> None:
+    def __init__(self, cluster: FailedModelCluster, model: ModelCluster) -> None:
         self._cluster = cluster
         self._model = model
 
@@ -73,22 +74,22 @@ class ModelLab:
 async def running_models(directory: Path, at_once: int) -> AsyncIterator[Open]:
     """Set up what all runs share; what is yielded gives each run a system, as soon as two workers are free."""
     async with (
-        a_room(directory, RoomStage[ModelCluster], ModelCluster) as (room, temporal),
+        product_on_model(directory) as product,
         AsyncExitStack() as stack,
     ):
         free: asyncio.Queue[tuple[str, list[Mortal]]] = asyncio.Queue()
-        await _hire(stack, room, temporal, directory, "janitor", janitor_interval_seconds=JANITOR_SECONDS)
+        await _start_worker(stack, product, "janitor", janitor_interval_seconds=JANITOR_SECONDS)
         for number in range(at_once):
             queue = f"workers-{number}"
-            workers = [await _hire(stack, room, temporal, directory, queue) for _ in range(WORKERS)]
+            workers = [await _start_worker(stack, product, queue) for _ in range(WORKERS)]
             free.put_nowait((queue, workers))
 
         @asynccontextmanager
-        async def opened(schedule: Schedule) -> AsyncIterator[System]:
+        async def opened(schedule: Schedule) -> AsyncIterator[RunContext]:
             queue, workers = await free.get()
             try:
-                async with _system(room, queue, workers, schedule) as system:
-                    yield system
+                async with _context(product, queue, workers, schedule) as context:
+                    yield context
             finally:
                 free.put_nowait((queue, workers))
 
@@ -96,33 +97,33 @@ async def running_models(directory: Path, at_once: int) -> AsyncIterator[Open]:
 
 
 @asynccontextmanager
-async def _system(
-    room: RoomStage[ModelCluster], queue: str, workers: list[Mortal], schedule: Schedule
-) -> AsyncIterator[System]:
-    cluster = await room.user_cluster(schedule.pod_management)
+async def _context(
+    product: ProductHarness[ModelBackend[ModelCluster]], queue: str, workers: list[Mortal], schedule: Schedule
+) -> AsyncIterator[RunContext]:
+    cluster = await product.backend.failed_cluster(schedule.pod_management)
     namespace = cluster.namespace
     nodes = tuple(user_cluster.node_of(namespace, replica) for replica in REPLICAS)
     place = Place(namespace, nodes, queue, wires=(namespace,))
-    lab = ModelLab(cluster, room.nodes.clusters[namespace])
-    with System(lab, room.client, room.temporal, room.proxy, workers, place=place) as system:
+    lab = ModelLab(cluster, product.backend.nodes.clusters[namespace])
+    with RunContext(product, workers, lab, place) as context:
         try:
-            yield system
+            yield context
         finally:
-            if system.is_as_new:
-                room.give_back(cluster, schedule.pod_management)
+            if context.is_as_new:
+                product.backend.give_back(cluster, schedule.pod_management)
             else:
-                await room.retire(cluster)
+                await product.backend.retire(cluster)
 
 
-async def _hire(
+async def _start_worker(
     stack: AsyncExitStack,
-    room: RoomStage[ModelCluster],
-    temporal: TemporalServer,
-    directory: Path,
+    product: ProductHarness[ModelBackend[ModelCluster]],
     queue: str,
     **settings: object,
 ) -> Mortal:
-    process = worker(directory, queue, room.proxy, temporal, hurry=False, audit="", **settings)
+    process = matrix_worker(
+        product.directory, queue, product.proxy, product.temporal, hurry=False, audit="", **settings
+    )
     stack.push_async_callback(process.kill)
     await process.start()
     return Mortal(process)

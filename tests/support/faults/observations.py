@@ -18,7 +18,7 @@ from lab.kube_client import ApiError, Json, KubeClient
 from lab.models import Evidence, Member
 from replace_etcd.models.record import Record
 from tests.support.faults.judge import Listed, Look, Pod
-from tests.support.faults.system import Place, System
+from tests.support.faults.run_context import Place, RunContext
 from tests.support.faults.user_cluster import OWN, RECORD, UTILITY, flag_in, is_ready, reason_in
 
 PERIOD = 0.5
@@ -72,10 +72,10 @@ class View:
 class Watcher:
     """Looks again and again, and follows the record; what cannot be seen for a while is seen again later."""
 
-    def __init__(self, system: System | View, clock: Callable[[], float]) -> None:
-        self._lab = system.lab
-        self._kube = system.kube
-        self._namespace = system.place.namespace
+    def __init__(self, context: RunContext | View, clock: Callable[[], float]) -> None:
+        self._lab = context.lab
+        self._kube = context.kube
+        self._namespace = context.place.namespace
         self._clock = clock
         self.observations = Observations()
 
@@ -161,14 +161,14 @@ def listed(members: list[Member]) -> tuple[Listed, ...]:
     return tuple(Listed(member.id, member.name, member.learner) for member in members)
 
 
-async def look(system: System | View, evidence: Evidence) -> Look:
+async def look(context: RunContext | View, evidence: Evidence) -> Look:
     """Everything that a replacement touches, as the API shows it now."""
-    kube, namespace = system.kube, system.place.namespace
+    kube, namespace = context.kube, context.place.namespace
     stateful_set, budget, pods, nodes, record = await asyncio.gather(
         kube.get("statefulsets", STATEFUL_SET, namespace),
         kube.find("poddisruptionbudgets", DISRUPTION_BUDGET, namespace),
         kube.list("pods", namespace),
-        asyncio.gather(*(kube.get("nodes", name) for name in set(system.place.nodes))),
+        asyncio.gather(*(kube.get("nodes", name) for name in set(context.place.nodes))),
         kube.find("configmaps", RECORD, namespace),
     )
     objects = [("StatefulSet", stateful_set), ("budget", budget or {"metadata": {}})]

@@ -21,7 +21,7 @@ from lab.control_plane.simulated import NODE_GRACE, SimulatedControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from tests.support.lab.kubelet import Kubelet
-from tests.support.lab.world import World
+from tests.support.lab.scratch_namespace import ScratchNamespace
 
 KINDS = ["simulated", pytest.param("real", marks=pytest.mark.needs("kubernetes"))]
 COMPARED = [
@@ -85,10 +85,10 @@ async def client(control_plane: ControlPlane) -> AsyncIterator[KubeClient]:
 
 
 @pytest.fixture
-async def world(client: KubeClient, request: pytest.FixtureRequest) -> AsyncIterator[World]:
+async def scratch(client: KubeClient, request: pytest.FixtureRequest) -> AsyncIterator[ScratchNamespace]:
     """A namespace of the test's own, and what it makes up in it; nodes and volumes go when it ends."""
     name = re.sub(r"[^a-z0-9]+", "-", request.node.name.lower())[:40].strip("-")
-    made = World(client, await _free_namespace(client, name))
+    made = ScratchNamespace(client, await _free_namespace(client, name))
     yield made
     await made.remove()
 
@@ -100,7 +100,7 @@ async def _free_namespace(client: KubeClient, name: str) -> str:
 
 
 @pytest.fixture
-async def kubelet(world: World) -> AsyncIterator[Kubelet]:
+async def kubelet(scratch: ScratchNamespace) -> AsyncIterator[Kubelet]:
     """Something that makes the namespace's pods run and end, as a kubelet reports it."""
-    async with Kubelet(world.client, world.namespace) as running:
+    async with Kubelet(scratch.client, scratch.namespace) as running:
         yield running

@@ -10,10 +10,10 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from tests.support.faults.run_context import RunContext
     from tests.support.faults.schedule import Fault
-    from tests.support.faults.system import System
 
-Actor = Callable[["System", "Fault"], Coroutine[Any, Any, str]]
+Actor = Callable[["RunContext", "Fault"], Coroutine[Any, Any, str]]
 """Returns what became of it, for the story."""
 
 

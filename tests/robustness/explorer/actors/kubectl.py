@@ -8,50 +8,50 @@ from replace_etcd.kubernetes.shapes.pod_template import read_pointer
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from tests.robustness.explorer.actors import Actor
 from tests.robustness.explorer.story import DELETED_AFTERWARDS, DELETED_BEFORE_THE_BACKUP
+from tests.support.faults.run_context import RECORD, RunContext
 from tests.support.faults.schedule import Fault
-from tests.support.faults.system import RECORD, System
 
 DELETED = "deleted"
 MARK = {"metadata": {"annotations": {"explorer/was-here": "yes"}}}
 
 
-async def annotate(system: System, fault: Fault) -> str:
+async def annotate(context: RunContext, fault: Fault) -> str:
     """A harmless change: only the resourceVersion moves, under somebody's hands."""
-    own = system.place.namespace
+    own = context.place.namespace
     resource, name, namespace = {
         "statefulset": ("statefulsets", STATEFUL_SET, own),
-        "node": ("nodes", system.place.node_of(system.replica), ""),
+        "node": ("nodes", context.place.node_of(context.replica), ""),
         "pdb": ("poddisruptionbudgets", DISRUPTION_BUDGET, own),
-        "pod": ("pods", system.replica, own),
+        "pod": ("pods", context.replica, own),
     }[fault.params["what"]]
     try:
-        await system.kube.patch(resource, name, MARK, namespace)
+        await context.kube.patch(resource, name, MARK, namespace)
     except ApiError as error:
         return _unless_gone(error)
     return "annotated"
 
 
-async def delete_pod(system: System, fault: Fault) -> str:
+async def delete_pod(context: RunContext, fault: Fault) -> str:
     """The failed replica's pod, as people do who hope that it helps."""
-    return await _delete(system, "pods", system.replica)
+    return await _delete(context, "pods", context.replica)
 
 
-async def delete_utility_pod(system: System, fault: Fault) -> str:
+async def delete_utility_pod(context: RunContext, fault: Fault) -> str:
     """Somebody tidies up."""
-    return await _delete(system, "pods", f"etcd-utility-{system.replica.rpartition('-')[2]}")
+    return await _delete(context, "pods", f"etcd-utility-{context.replica.rpartition('-')[2]}")
 
 
-async def delete_budget(system: System, fault: Fault) -> str:
+async def delete_budget(context: RunContext, fault: Fault) -> str:
     """Somebody drains by hand, in the runbook's way."""
-    record = await system.record()
-    budget = await system.kube.find("poddisruptionbudgets", DISRUPTION_BUDGET, system.place.namespace)
+    record = await context.record()
+    budget = await context.kube.find("poddisruptionbudgets", DISRUPTION_BUDGET, context.place.namespace)
     if budget is None:
         return "not there"
     as_read = {"preconditions": {"resourceVersion": budget["metadata"]["resourceVersion"]}}
     try:
-        await system.kube.delete("poddisruptionbudgets", DISRUPTION_BUDGET, system.place.namespace, as_read)
+        await context.kube.delete("poddisruptionbudgets", DISRUPTION_BUDGET, context.place.namespace, as_read)
     except ApiError as error:  # the judge has to know whether it was the restored one
-        return await delete_budget(system, fault) if error.code == 409 else _unless_gone(error)
+        return await delete_budget(context, fault) if error.code == 409 else _unless_gone(error)
     if record is None or record.backup is None:
         return DELETED_BEFORE_THE_BACKUP
     restores = record.furthest in REJOINED or record.phase is Phase.ROLLING_BACK
@@ -59,24 +59,24 @@ async def delete_budget(system: System, fault: Fault) -> str:
     return DELETED_AFTERWARDS if is_restored else DELETED
 
 
-async def delete_record(system: System, fault: Fault) -> str:
+async def delete_record(context: RunContext, fault: Fault) -> str:
     """Somebody deletes what looks like a leftover."""
-    return await _delete(system, "configmaps", RECORD)
+    return await _delete(context, "configmaps", RECORD)
 
 
-async def uncordon(system: System, fault: Fault) -> str:
+async def uncordon(context: RunContext, fault: Fault) -> str:
     """Somebody wonders why the node is cordoned."""
-    node = system.place.node_of(system.replica)
-    await system.kube.patch("nodes", node, {"spec": {"unschedulable": None}})
+    node = context.place.node_of(context.replica)
+    await context.kube.patch("nodes", node, {"spec": {"unschedulable": None}})
     return "uncordoned"
 
 
-async def revert_edit(system: System, fault: Fault) -> str:
+async def revert_edit(context: RunContext, fault: Fault) -> str:
     """Flag and strategy, in one patch as they were, by somebody who keeps them in a repository."""
-    record = await system.record()
+    record = await context.record()
     if record is None or record.target is None or record.furthest in PAST_THE_REMOVAL:
         return "too late"
-    found = await system.kube.get("statefulsets", STATEFUL_SET, system.place.namespace)
+    found = await context.kube.get("statefulsets", STATEFUL_SET, context.place.namespace)
     flag = record.target.flag
     if read_pointer(found, flag.path) != flag.existing:
         return "nothing to revert"
@@ -84,13 +84,13 @@ async def revert_edit(system: System, fault: Fault) -> str:
         {"op": "replace", "path": flag.path, "value": flag.original},
         {"op": "replace", "path": "/spec/updateStrategy", "value": record.target.update_strategy},
     ]
-    await system.kube.patch("statefulsets", STATEFUL_SET, change, system.place.namespace)
+    await context.kube.patch("statefulsets", STATEFUL_SET, change, context.place.namespace)
     return "reverted"
 
 
-async def _delete(system: System, resource: str, name: str) -> str:
+async def _delete(context: RunContext, resource: str, name: str) -> str:
     try:
-        await system.kube.delete(resource, name, system.place.namespace)
+        await context.kube.delete(resource, name, context.place.namespace)
     except ApiError as error:
         return _unless_gone(error)
     return DELETED

@@ -7,41 +7,41 @@ from temporalio.client import WorkflowHandle
 from temporalio.exceptions import WorkflowAlreadyStartedError
 
 from tests.robustness.explorer.actors import Actor
+from tests.support.faults.run_context import RunContext
 from tests.support.faults.schedule import Fault
-from tests.support.faults.system import System
 from tests.support.resets import reset_to
 
 REASON = "the explorer"
 
 
-def _newest(system: System) -> WorkflowHandle[object, object]:
-    return system.client.get_workflow_handle(system.place.workflow_id)
+def _newest(context: RunContext) -> WorkflowHandle[object, object]:
+    return context.client.get_workflow_handle(context.place.workflow_id)
 
 
-async def cancel(system: System, fault: Fault) -> str:
+async def cancel(context: RunContext, fault: Fault) -> str:
     """As the server's own cancel."""
-    await _newest(system).cancel()
+    await _newest(context).cancel()
     return "asked for"
 
 
-async def abort(system: System, fault: Fault) -> str:
+async def abort(context: RunContext, fault: Fault) -> str:
     """By the update."""
-    await _newest(system).execute_update("abort", {"by": REASON, "reason": "a whim"})
+    await _newest(context).execute_update("abort", {"by": REASON, "reason": "a whim"})
     return "accepted"
 
 
-async def terminate(system: System, fault: Fault) -> str:
+async def terminate(context: RunContext, fault: Fault) -> str:
     """No compensation runs; somebody may start it again before the janitor comes."""
-    await _newest(system).terminate(REASON)
+    await _newest(context).terminate(REASON)
     if not fault.params["again"]:
         return "terminated"
-    await system.start()
+    await context.start()
     return "terminated, and started again"
 
 
-async def reset(system: System, fault: Fault) -> str:
+async def reset(context: RunContext, fault: Fault) -> str:
     """Back to an earlier moment of its history: the run forgets what it has done since."""
-    history = await _newest(system).fetch_history()
+    history = await _newest(context).fetch_history()
     points = [
         event.event_id
         for event in history.events
@@ -50,21 +50,21 @@ async def reset(system: System, fault: Fault) -> str:
     if not points:
         return "too early"
     point = points[int((len(points) - 1) * fault.params["back"])]
-    await reset_to(system.client, system.place.workflow_id, point, run_id=history.run_id, why=REASON)
+    await reset_to(context.client, context.place.workflow_id, point, run_id=history.run_id, why=REASON)
     return f"to event {point} of {history.events[-1].event_id}"
 
 
-async def start_again(system: System, fault: Fault) -> str:
+async def start_again(context: RunContext, fault: Fault) -> str:
     """Somebody starts the same replacement: Temporal keeps a second one out while one runs."""
     try:
-        return f"run {await system.start()}"
+        return f"run {await context.start()}"
     except WorkflowAlreadyStartedError:
         return "kept out"
 
 
-async def start_another(system: System, fault: Fault) -> str:
+async def start_another(context: RunContext, fault: Fault) -> str:
     """Somebody starts one under an id of their own, which Temporal lets in."""
-    return f"run {await system.start(f'{system.place.workflow_id}.by-somebody')}"
+    return f"run {await context.start(f'{context.place.workflow_id}.by-somebody')}"
 
 
 ACTORS: dict[str, Actor] = {

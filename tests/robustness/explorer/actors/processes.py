@@ -8,25 +8,25 @@ from contextlib import suppress
 
 from lab.client import LabError
 from tests.robustness.explorer.actors import Actor
+from tests.support.faults.run_context import WORKERS, RunContext
 from tests.support.faults.schedule import Fault
-from tests.support.faults.system import WORKERS, System
 
 BACK_WITHIN = 60.0
 AGAIN = 0.5
 
 
-async def kill_worker(system: System, fault: Fault) -> str:
+async def kill_worker(context: RunContext, fault: Fault) -> str:
     """One worker crashes; the other one is there."""
-    return await _kill_workers(system, fault, [fault.params["worker"]])
+    return await _kill_workers(context, fault, [fault.params["worker"]])
 
 
-async def kill_workers(system: System, fault: Fault) -> str:
+async def kill_workers(context: RunContext, fault: Fault) -> str:
     """Nobody is left to go on for a while."""
-    return await _kill_workers(system, fault, range(WORKERS))
+    return await _kill_workers(context, fault, range(WORKERS))
 
 
-async def _kill_workers(system: System, fault: Fault, numbers: Collection[int]) -> str:
-    workers = [system.workers[number] for number in numbers]
+async def _kill_workers(context: RunContext, fault: Fault, numbers: Collection[int]) -> str:
+    workers = [context.workers[number] for number in numbers]
     try:
         await asyncio.gather(*(worker.keep_away() for worker in workers))
         await asyncio.sleep(fault.seconds)
@@ -36,9 +36,9 @@ async def _kill_workers(system: System, fault: Fault, numbers: Collection[int]) 
     return "started again"
 
 
-async def pause_worker(system: System, fault: Fault) -> str:
+async def pause_worker(context: RunContext, fault: Fault) -> str:
     """One hangs in the middle of whatever it does, and goes on with that when others have gone on."""
-    worker = system.workers[fault.params["worker"]]
+    worker = context.workers[fault.params["worker"]]
     worker.pause()
     try:
         await asyncio.sleep(fault.seconds)
@@ -47,9 +47,9 @@ async def pause_worker(system: System, fault: Fault) -> str:
     return "went on"
 
 
-async def kill_temporal(system: System, fault: Fault) -> str:
+async def kill_temporal(context: RunContext, fault: Fault) -> str:
     """It crashes, and comes back with its store."""
-    process = system.temporal.process
+    process = context.temporal.process
     await process.kill()
     try:
         await asyncio.sleep(fault.seconds)
@@ -58,62 +58,62 @@ async def kill_temporal(system: System, fault: Fault) -> str:
     return "started again"
 
 
-async def pause_temporal(system: System, fault: Fault) -> str:
+async def pause_temporal(context: RunContext, fault: Fault) -> str:
     """It answers nothing for a while."""
-    system.temporal.process.pause()
+    context.temporal.process.pause()
     try:
         await asyncio.sleep(fault.seconds)
     finally:
-        system.temporal.process.resume()
+        context.temporal.process.resume()
     return "went on"
 
 
-async def kill_api_server(system: System, fault: Fault) -> str:
+async def kill_api_server(context: RunContext, fault: Fault) -> str:
     """It crashes; in the simulation its controllers go with it."""
-    await system.lab.control_plane("kill")
+    await context.lab.control_plane("kill")
     try:
         await asyncio.sleep(fault.seconds)
     finally:
-        await system.lab.control_plane("start")
+        await context.lab.control_plane("start")
     return "started again"
 
 
-async def pause_api_server(system: System, fault: Fault) -> str:
+async def pause_api_server(context: RunContext, fault: Fault) -> str:
     """It answers nothing for a while."""
-    await system.lab.control_plane("pause")
+    await context.lab.control_plane("pause")
     try:
         await asyncio.sleep(fault.seconds)
     finally:
-        await system.lab.control_plane("resume")
+        await context.lab.control_plane("resume")
     return "went on"
 
 
-async def stop_agent(system: System, fault: Fault) -> str:
+async def stop_agent(context: RunContext, fault: Fault) -> str:
     """A kubelet dies and is started again; its pods run on."""
-    return await _without_agent(system, fault, frozen=False)
+    return await _without_agent(context, fault, frozen=False)
 
 
-async def freeze_agent(system: System, fault: Fault) -> str:
+async def freeze_agent(context: RunContext, fault: Fault) -> str:
     """A kubelet hangs: whoever asks it something gets no answer at all."""
-    return await _without_agent(system, fault, frozen=True)
+    return await _without_agent(context, fault, frozen=True)
 
 
-async def _without_agent(system: System, fault: Fault, *, frozen: bool) -> str:
+async def _without_agent(context: RunContext, fault: Fault, *, frozen: bool) -> str:
     node = fault.params["node"]
-    await system.lab.set_agent(node, running=False, frozen=frozen)
+    await context.lab.set_agent(node, running=False, frozen=frozen)
     try:
         await asyncio.sleep(fault.seconds)
     finally:
-        await asyncio.shield(_agent_back(system, node))
+        await asyncio.shield(_agent_back(context, node))
     return "started again"
 
 
-async def _agent_back(system: System, node: str) -> None:
+async def _agent_back(context: RunContext, node: str) -> None:
     """A node registers with the API server, which may be away itself."""
     async with asyncio.timeout(BACK_WITHIN):
         while True:
             with suppress(LabError):
-                await system.lab.set_agent(node, running=True)
+                await context.lab.set_agent(node, running=True)
                 return
             await asyncio.sleep(AGAIN)
 

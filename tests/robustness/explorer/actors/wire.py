@@ -21,66 +21,66 @@ from tests.support.faults.proxy import (
     on,
     reset,
 )
+from tests.support.faults.run_context import RunContext
 from tests.support.faults.schedule import Fault
-from tests.support.faults.system import System
 
 CHANGES = ("POST", "PUT", "PATCH", "DELETE")
 
 
-async def errors(system: System, fault: Fault) -> str:
+async def errors(context: RunContext, fault: Fault) -> str:
     """The API server refuses some requests, or all."""
-    return await _for_a_while(system, fault, answers(fault.params["status"]))
+    return await _for_a_while(context, fault, answers(fault.params["status"]))
 
 
-async def resets(system: System, fault: Fault) -> str:
+async def resets(context: RunContext, fault: Fault) -> str:
     """Connections break before anything is passed on."""
-    return await _for_a_while(system, fault, reset)
+    return await _for_a_while(context, fault, reset)
 
 
-async def lost_answers(system: System, fault: Fault) -> str:
+async def lost_answers(context: RunContext, fault: Fault) -> str:
     """Changes take effect, and nobody learns of it."""
     return await _for_a_while(
-        system, fault, lose_the_answer, lambda call: call.method in CHANGES or call.is_exec
+        context, fault, lose_the_answer, lambda call: call.method in CHANGES or call.is_exec
     )
 
 
-async def latency(system: System, fault: Fault) -> str:
+async def latency(context: RunContext, fault: Fault) -> str:
     """Everything takes longer."""
 
     async def slowly(passage: Passage) -> web.StreamResponse:
         await asyncio.sleep(fault.params["latency"])
         return await passage.through()
 
-    return await _for_a_while(system, fault, slowly)
+    return await _for_a_while(context, fault, slowly)
 
 
-async def dropped_exec(system: System, fault: Fault) -> str:
+async def dropped_exec(context: RunContext, fault: Fault) -> str:
     """Commands go on whose connection is gone."""
-    return await _for_a_while(system, fault, drop_in_the_middle, lambda call: call.is_exec)
+    return await _for_a_while(context, fault, drop_in_the_middle, lambda call: call.is_exec)
 
 
-async def late_request(system: System, fault: Fault) -> str:
+async def late_request(context: RunContext, fault: Fault) -> str:
     """One change is held on its way, and acts when its sender may have given it up."""
     held = Held()
     change = on(fault.params["step"], nth=fault.params["nth"])
     rule = Rule(lambda call: call.method in CHANGES and change(call), held)
-    system.proxy.rules.setdefault(system.place.namespace, []).append(rule)
+    context.proxy.rules.setdefault(context.place.namespace, []).append(rule)
     try:
         await asyncio.sleep(fault.seconds)
     finally:
         held.release()
-        system.proxy.rules[system.place.namespace].remove(rule)
+        context.proxy.rules[context.place.namespace].remove(rule)
     return "held and let go" if rule.met else "met nothing"
 
 
 async def _for_a_while(
-    system: System, fault: Fault, act: Act, matches: Callable[[Call], bool] = lambda _: True
+    context: RunContext, fault: Fault, act: Act, matches: Callable[[Call], bool] = lambda _: True
 ) -> str:
     """Each request is met by chance; the generator is the fault's own, so that a seed tells all of it."""
     dice = random.Random(str(fault))  # noqa: S311 - reproducible, no secret
     chance = fault.params["chance"]
     rule = Rule(lambda call: matches(call) and dice.random() < chance, act, times=None)
-    rules = [system.proxy.rules.setdefault(where, []) for where in system.place.wires]
+    rules = [context.proxy.rules.setdefault(where, []) for where in context.place.wires]
     for there in rules:
         there.append(rule)
     try:

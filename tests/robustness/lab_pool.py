@@ -1,32 +1,28 @@
-"""The full tier's stage: one lab with real etcd, whose one user cluster is broken and replaced again and again."""
+"""The `ClusterPool` of the full tier: one lab with real etcd, whose only user cluster serves every scenario."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
-from pathlib import Path
+from collections.abc import Sequence
+from contextlib import suppress
 
 import aiohttp
-from temporalio.client import Client, WorkflowFailureError
-from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.client import WorkflowFailureError
 
 from lab.client import LabClient, LabError
 from lab.fixture.names import CONTAINER, DATA_DIRECTORY, NAMESPACE, REPLICAS, node_of
 from lab.history import History
 from lab.judge import Sighting
 from lab.kube_client import KubeClient
-from lab.kubeconfig import read_kubeconfig
 from lab.nodes.tasks import cancelled
-from lab.options import LabOptions
-from lab.runner import running_lab
-from lab.temporal_server import TemporalServer, running_temporal
+from tests.support.backends.lab import LabBackend
 from tests.support.faults import user_cluster
+from tests.support.faults.cluster_pool import FailedCluster, start
 from tests.support.faults.judge import Listed, Look
 from tests.support.faults.proxy import Call, Proxy, command_of
-from tests.support.faults.stage import FailedCluster, start
 from tests.support.faults.user_cluster import FAILED
 from tests.support.lab.remote_exec import execute
+from tests.support.product import ProductHarness
 
 POLL = 0.2
 WITHIN = 120.0
@@ -123,22 +119,22 @@ class LabCluster:
         return answer.status is not None and answer.exit_code == 0
 
 
-class LabStage:
-    """One lab and one Temporal server; a cell at a time."""
+class LabPool:
+    """Provides the lab's user cluster, for one scenario at a time."""
 
-    def __init__(self, lab: LabClient, client: KubeClient, proxy: Proxy, temporal: Client) -> None:
-        self.proxy = proxy
-        self.temporal = temporal
-        self._lab = lab
-        self._client = client
-        proxy.tenants[node_of(FAILED)] = NAMESPACE
+    def __init__(self, product: ProductHarness[LabBackend]) -> None:
+        self._proxy = product.proxy
+        self._temporal = product.client
+        self._lab = product.lab
+        self._client = product.kube
+        self._proxy.tenants[node_of(FAILED)] = NAMESPACE
 
-    async def user_cluster(
+    async def failed_cluster(
         self, pod_management: str, *, alarm: bool = False, dead: bool = False, lost_disk: bool = False
     ) -> LabCluster:
         """What the cell before has left is finished first; then the failed member fails, unless it does still."""
         del pod_management, alarm, dead, lost_disk
-        self.proxy.rules.clear()
+        self._proxy.rules.clear()
         async with asyncio.timeout(WITHIN):
             while await self._client.find("configmaps", user_cluster.RECORD, NAMESPACE) is not None:
                 await self._finish()
@@ -148,11 +144,11 @@ class LabStage:
             await self._lab.destroy(FAILED, "corrupt-wal")
         async with asyncio.timeout(WITHIN):
             await user_cluster.until_counted(self._client, NAMESPACE, healthy=2)
-        return LabCluster(self._lab, self._client, self.proxy)
+        return LabCluster(self._lab, self._client, self._proxy)
 
     async def _finish(self) -> None:
         """It may be refused at first: a member that was cut off needs a moment to come back."""
-        handle = await start(self, "ReplaceEtcdReplica", "replace-etcd", NAMESPACE, STEADY)
+        handle = await start(self._temporal, "ReplaceEtcdReplica", "replace-etcd", NAMESPACE, STEADY)
         with suppress(WorkflowFailureError):
             await handle.result()
 
@@ -161,16 +157,3 @@ class LabStage:
 
     async def retire(self, cluster: FailedCluster) -> None:
         """There is no other: what it has left is finished before the next cell, or the lab is made anew."""
-
-
-@asynccontextmanager
-async def a_lab_stage(options: LabOptions, directory: Path) -> AsyncIterator[tuple[LabStage, TemporalServer]]:
-    """Set it up, without a worker."""
-    async with (
-        running_temporal(directory) as temporal,
-        running_lab(options) as lab,
-        KubeClient.from_kubeconfig(lab.kubeconfig) as client,
-        Proxy(read_kubeconfig(lab.kubeconfig)) as proxy,
-    ):
-        connected = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
-        yield LabStage(lab, client, proxy, connected), temporal

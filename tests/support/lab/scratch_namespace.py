@@ -20,7 +20,7 @@ STRATEGIC = "application/strategic-merge-patch+json"
 _numbers = itertools.count()
 
 
-class World:
+class ScratchNamespace:
     """One namespace, and the nodes and volumes that belong to it by name."""
 
     def __init__(self, client: KubeClient, namespace: str) -> None:

@@ -1,6 +1,6 @@
-"""One lab with real nodes, Temporal and a worker, and the helpers with which a situation is produced there.
+"""The backend with real kubelets, and the helpers that produce failures on its nodes.
 
-The lab takes half a minute to start, so one stage serves many situations in turn; `reset` is all that lies between.
+The lab takes half a minute to start, so one lab serves many situations in turn, with a `reset` between them.
 A member is named by its pod. Every helper returns when its change has taken effect.
 """
 
@@ -16,14 +16,12 @@ from lab import fixture
 from lab.binaries import etcd_assets, etcd_folder
 from lab.fixture.names import NAMESPACE, node_of, nodes
 from lab.fixture.user_cluster import spare_volume
-from lab.kube_client import KubeClient
 from lab.observe import is_ready
 from lab.options import LabOptions
 from lab.real_nodes.models import Reset
-from tests.support.binaries import beside_python
+from tests.support.backends.lab import LabBackend, as_asked, lab_backend
 from tests.support.lab.kubectl import Kubectl, KubectlError
-from tests.support.scene import scene_of
-from tests.support.system import OF_THE_CALLER
+from tests.support.product import run_cli, running_product
 
 FAILED = "kube-etcd-1"
 WITHIN = 240.0
@@ -48,14 +46,14 @@ def probe(path):
     return setting(f"{CONTAINER}/readinessProbe/httpGet/path", path)
 
 
-async def eventually(look, what):
-    """Call `look` until it returns something true, and return that; a kubectl that fails counts as not yet."""
+async def eventually(read, what):
+    """Call `read` until it returns something true, and return that; a kubectl that fails counts as not yet."""
     last = None
     with suppress(TimeoutError):
         async with asyncio.timeout(WITHIN):
             while True:
                 try:
-                    if last := await look():
+                    if last := await read():
                         return last
                 except KubectlError as error:
                     last = error
@@ -63,14 +61,13 @@ async def eventually(look, what):
     raise AssertionError(f"waited {WITHIN:.0f} s for {what}; last: {last!r}")
 
 
-class Stage:
-    """`lab` is the LabClient, `kube` the lab's Kubernetes client, `scene` starts and follows replacements."""
+class RealNodesBackend(LabBackend):
+    """A lab with real kubelets, and methods that change its pods, members, volumes and nodes."""
 
-    def __init__(self, scene, kube, options, directory, temporal_address):
-        self.scene, self.lab, self.kube, self.directory = scene, scene.lab, kube, directory
-        self.kubectl = Kubectl(scene.lab.kubeconfig, NAMESPACE, directory)
+    def __init__(self, connected, options, directory):
+        super().__init__(connected.lab, connected.kube, connected.cluster)
+        self.kubectl = Kubectl(self.lab.kubeconfig, NAMESPACE, directory)
         self.options = self._first_options = options
-        self._temporal_address = temporal_address
         self._is_fresh = True
 
     @property
@@ -83,40 +80,12 @@ class Stage:
         """The names of the StatefulSet, its container and its claims."""
         return fixture.facts_of(self.options)
 
-    async def reset(self, wanted=None):
-        """End what the last situation has left running, and start a new and healthy user cluster."""
-        wanted = wanted or Reset()
-        running = [each async for each in self.scene.client.list_workflows('ExecutionStatus="Running"')]
-        if running := [each for each in running if each.workflow_type.startswith("Replace")]:
-            await self.scene.worker.kill()  # or its activities would go on, in the next user cluster
-            for each in running:
-                handle = self.scene.client.get_workflow_handle(each.id)
-                if (await handle.describe()).close_time is None:
-                    await handle.terminate("the next situation begins")
-        await self.scene.worker.start()
+    async def reset(self, wanted):
+        """Replace the user cluster with a new and healthy one."""
         if not self._is_fresh or wanted != Reset():
             await self.lab.reset(wanted)
         self._is_fresh = False
         self.options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
-
-    async def cli(self, *words):
-        """Run `replace-etcd` to its end; return its exit code, and its output with its errors."""
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith(OF_THE_CALLER)}
-        own = {
-            "TEMPORAL_ADDRESS": self._temporal_address,
-            "TEMPORAL_CONFIG_FILE": os.devnull,
-            "COLUMNS": "1000",
-        }
-        process = await asyncio.create_subprocess_exec(
-            beside_python("replace-etcd"),
-            *words,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-            env=inherited | own,
-        )
-        output, errors = await asyncio.wait_for(process.communicate(), WITHIN)
-        return process.returncode, output.decode() + errors.decode()
 
     # Kubernetes
 
@@ -177,11 +146,11 @@ class Stage:
     async def until_pod(self, holds, name=FAILED, namespace=NAMESPACE):
         """Wait until the pod exists and `holds(pod)`; return the pod."""
 
-        async def look():
+        async def read():
             pod = await self.pod(name, namespace)
             return pod if pod and holds(pod) else None
 
-        return await eventually(look, f"{holds.__name__} of {namespace}/{name}")
+        return await eventually(read, f"{holds.__name__} of {namespace}/{name}")
 
     async def until_waiting(self, reason, name=FAILED, namespace=NAMESPACE):
         """Wait until a container of the pod waits for this reason, for example CrashLoopBackOff; return the pod."""
@@ -261,15 +230,46 @@ class Stage:
         assert await self.on_volume("stat -f -c %a .", member) == "0\n"
 
 
+async def reset(product, wanted=None):
+    """Terminate the replacements that the last situation left running, and create a new, healthy user cluster."""
+    running = [each async for each in product.client.list_workflows('ExecutionStatus="Running"')]
+    if running := [each for each in running if each.workflow_type.startswith("Replace")]:
+        await product.worker.kill()  # or its activities would go on, in the next user cluster
+        for each in running:
+            handle = product.client.get_workflow_handle(each.id)
+            if (await handle.describe()).close_time is None:
+                await handle.terminate("the next situation begins")
+    await product.worker.start()
+    await product.backend.reset(wanted or Reset())
+
+
+async def cli(product, *words):
+    """Run `replace-etcd` with access to Temporal only; return its exit code, and stdout followed by stderr."""
+    environment = {
+        "TEMPORAL_ADDRESS": product.temporal.address,
+        "TEMPORAL_CONFIG_FILE": os.devnull,
+        "COLUMNS": "1000",
+    }
+    code, output, errors = await run_cli(words, environment)
+    return code, output + errors
+
+
 @asynccontextmanager
-async def running_stage(directory: Path, **options):
-    """Start a stage; `options` are fields of LabOptions, for example `spare_nodes=1`."""
+async def real_nodes_backend(directory, **options):
+    """Start a lab with real kubelets; `options` are fields of LabOptions, for example `spare_nodes=1`."""
     usual = {"nodes": "real", "etcd": etcd_of(), "pod_management": "Parallel"}
     chosen = LabOptions.model_validate(usual | options)
+    async with lab_backend(as_asked(chosen)) as connected:
+        yield RealNodesBackend(connected, chosen, directory)
+
+
+@asynccontextmanager
+async def product_on_real_nodes(directory: Path, **options):
+    """Start Temporal, a lab with real kubelets, and a worker that keeps snapshots."""
     snapshots = directory / "snapshots"
     snapshots.mkdir()
     async with (
-        scene_of(chosen, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as kube,
+        running_product(real_nodes_backend(directory, **options), directory) as product,
+        product.with_worker(REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)),
     ):
-        yield Stage(scene, kube, chosen, directory, scene.client.service_client.config.target_host)
+        yield product

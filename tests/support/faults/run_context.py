@@ -1,50 +1,37 @@
-"""The system of one run: a lab under traffic, a Temporal that keeps its store, two workers behind a proxy.
+"""The state of one run of the explorer, which its faults act on and its judge reads.
 
-Two workers, so that one that hangs is succeeded by the other while it still holds what it began; whatever ends
-unasked is started again, as a Deployment does it.
+A run has two workers behind the proxy, so that one takes over while the other is frozen in the middle of a step. A
+worker that exits unexpectedly is restarted, as a Deployment would restart it.
 """
 
 from __future__ import annotations
 
 import asyncio
-import os
-import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
-
-from temporalio.client import Client
-from temporalio.contrib.pydantic import pydantic_data_converter
+from typing import TYPE_CHECKING, Any, Self
 
 from lab.client import LabClient
 from lab.fixture.names import NAMESPACE, NODES, REPLICAS
-from lab.kube_client import KubeClient
-from lab.kubeconfig import read_kubeconfig
 from lab.options import LabOptions
-from lab.processes import Component
-from lab.runner import running_lab
-from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
+from tests.support.backends import Backend
+from tests.support.backends.lab import proxied_lab_backend
 from tests.support.faults.killer import Mortal
-from tests.support.faults.proxy import Call, Proxy
+from tests.support.faults.proxy import Call
 from tests.support.faults.schedule import Moment, Params
-from tests.support.own_audit import own_audit
+from tests.support.faults.workers import instrumented_worker
+from tests.support.product import ProductHarness, running_product
 
 if TYPE_CHECKING:
     from tests.support.faults.model import ModelLab
 
 RECORD = "kube-etcd-replacement"
 WORKERS = 2
-ROOT = Path(__file__).resolve().parents[3]
-PATIENCE = {
-    "REPLACE_ETCD_FAILURE_PROBE_SECONDS": "3",
-    "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "5",
-    "REPLACE_ETCD_LOG_FORMAT": "json",
-}
 LIMITS = {"drain": "PT60S", "rejoin": "PT120S", "hold": "PT30M"}
 
 
@@ -100,25 +87,22 @@ class Place:
         return self.nodes[REPLICAS.index(replica)]
 
 
-class System:
-    """Everything that faults act on and a judge looks at; it starts replacements and says where things stand."""
+class RunContext:
+    """One user cluster of a running product, the workers that serve it, and a log of their requests."""
 
     def __init__(
         self,
-        lab: LabClient | ModelLab,
-        kube: KubeClient,
-        client: Client,
-        proxy: Proxy,
+        product: ProductHarness[Backend],
         workers: Sequence[Mortal],
-        temporal: TemporalServer | None = None,
+        model: ModelLab | None = None,
         place: Place | None = None,
     ) -> None:
-        """`temporal` is there only where it may be killed."""
-        self.lab = lab
-        self.kube = kube
-        self.temporal = temporal
-        self.client = client
-        self.proxy = proxy
+        """`model` replaces the lab's client on the model backend. Runs share Temporal there, so none may kill it."""
+        self.lab: LabClient | ModelLab = model or product.lab
+        self.kube = product.kube
+        self.temporal = None if model else product.temporal
+        self.client = product.client
+        self.proxy = product.proxy
         self.workers = workers
         self.place = place or Place()
         self.requests = RequestLog(self.place.wires)
@@ -159,33 +143,21 @@ class System:
 
 
 @asynccontextmanager
-async def running_system(options: LabOptions, directory: Path) -> AsyncIterator[System]:
-    """Start it; everything ends with the block."""
-    async with AsyncExitStack() as stack:
-        temporal = await stack.enter_async_context(
-            running_temporal(directory, database=directory / "temporal.db")
-        )
-        lab = await stack.enter_async_context(running_lab(options))
-        access = read_kubeconfig(lab.kubeconfig)
-        proxy = await stack.enter_async_context(Proxy(access))
-        kube = await stack.enter_async_context(KubeClient(access, timeout=5.0))
-        processes = [worker(number, proxy, temporal, directory) for number in range(WORKERS)]
-        for process in processes:
+async def run_in_lab(options: LabOptions, directory: Path) -> AsyncIterator[RunContext]:
+    """Start a lab, a Temporal server that survives a restart, and two workers, all for one run."""
+    backend = proxied_lab_backend(options, directory, timeout=5.0)
+    async with (
+        running_product(backend, directory, database=directory / "temporal.db") as product,
+        AsyncExitStack() as stack,
+    ):
+        settings: dict[str, Any] = {"failure_probe_seconds": 3, "janitor_interval_seconds": 5}
+        workers = []
+        for number in range(WORKERS):
+            process = instrumented_worker(
+                directory, f"worker-{number}", product.proxy, product.temporal, **settings
+            )
             stack.push_async_callback(process.kill)
             await process.start()
-        client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
-        workers = [Mortal(process) for process in processes]
-        with System(lab, kube, client, proxy, workers, temporal) as system:
-            yield system
-
-
-def worker(number: int, proxy: Proxy, temporal: TemporalServer, directory: Path) -> Component:
-    """One of the two, as a process."""
-    environment = {
-        **PATIENCE,
-        **own_audit(directory),
-        "TEMPORAL_ADDRESS": temporal.address,
-        "PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH")))),
-    }
-    command = [sys.executable, "-m", "tests.support.faults.worker_process", proxy.url]
-    return Component(f"worker-{number}", command, directory=directory, environment=environment)
+            workers.append(Mortal(process))
+        with RunContext(product, workers) as context:
+            yield context

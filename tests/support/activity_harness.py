@@ -1,11 +1,13 @@
-"""Activities against an API server: the simulated one, and in `make test-full` the real one, too.
+"""`ActivityHarness`: single activities and the preflight as plain calls against an API server, without Temporal.
 
-In `make test-full`, tests/lab also holds the simulated one to what the real one does.
+The fixture `harness` uses the simulated control plane, and in `make test-full` also the real one. Its StatefulSet has
+no pods. `activities_in_lab` uses a lab with running etcd members instead.
 """
 
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, TypeVar, cast
@@ -14,28 +16,35 @@ import pytest
 from pydantic import BaseModel
 from temporalio.testing import ActivityEnvironment
 
+from activities.preflight import PreflightActivities
 from activities.replacement_record import RecordActivities
+from lab.client import LabClient
 from lab.control_plane import ControlPlane
+from lab.kube_client import KubeClient
+from lab.options import LabOptions
 from lab.pki import AdminPki
 from replace_etcd.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster, Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.plan import Plan, ReplacementTarget
 from replace_etcd.models.record import Record
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import Fence, StepInput, StepResult
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain, UntoldEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.support.lab.control_plane import client, pki, run_control_plane, world
-from tests.support.lab.world import World
+from tests.support.backends.lab import LabBackend, as_asked, lab_backend
+from tests.support.lab.control_plane import client, pki, run_control_plane, scratch
+from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.script import TARGET
 
-__all__ = ["Bench", "ScriptedRuns", "client", "now", "pki", "world"]
+__all__ = ["ActivityHarness", "ScriptedRuns", "client", "now", "pki", "scratch"]
 
 R = TypeVar("R", bound=StepResult)
-O = TypeVar("O", bound=BaseModel)  # noqa: E741
+Input = TypeVar("Input", bound=BaseModel)
 IDENTITY = TemporalIdentity("temporal-1", "default")
 SETTINGS = Settings(failure_probe_seconds=0)
 
@@ -86,10 +95,14 @@ class ScriptedRuns:
         return self.newest.get(run_id)
 
 
-class Bench:
-    """A namespace with the objects that the activities act on, and orders for them."""
+class ActivityHarness:
+    """Builds step inputs for one target, and runs activities with them as the workflow would."""
 
-    def __init__(self, cluster: AdminCluster, target: ReplacementTarget) -> None:
+    lab: LabClient
+    kube: KubeClient
+    """`lab` and `kube`, the administrator's client, are set only by `in_lab`."""
+
+    def __init__(self, cluster: AdminCluster, target: ReplacementTarget = TARGET) -> None:
         self.cluster = cluster
         self.target = target
         self.runs = ScriptedRuns()
@@ -98,7 +111,14 @@ class Bench:
         self.runs.states[self.run_id] = Chain.RUNNING
         self.generation = 0
 
-    def input(self, kind: type[O], phase: Phase = Phase.PROTECTING, **fields: Any) -> O:
+    @classmethod
+    def in_lab(cls, backend: LabBackend) -> "ActivityHarness":
+        """Return a harness for the user cluster of a running lab."""
+        harness = cls(backend.cluster)
+        harness.lab, harness.kube = backend.lab, backend.kube
+        return harness
+
+    def input(self, kind: type[Input], phase: Phase = Phase.PROTECTING, **fields: Any) -> Input:
         """The next order of the run that holds the record."""
         self.generation += 1
         return kind(target=self.target, fence=self.fence(self.generation, phase), **fields)
@@ -114,7 +134,7 @@ class Bench:
         )
         return fence.model_copy(update=changes)
 
-    async def run(self, activity: Callable[[O], Awaitable[R]], input: O) -> R:
+    async def run(self, activity: Callable[[Input], Awaitable[R]], input: Input) -> R:
         """Run one attempt of an activity."""
         done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, input), 60)
         return done
@@ -122,6 +142,25 @@ class Bench:
     async def claim(self) -> None:
         """Take the record, as the workflow does before its first change."""
         await self.run(RecordActivities(self.tools).claim_replacement_record, self.input(StepInput))
+
+    async def plan(self, settings: dict[str, Any] | None = None, **fields: Any) -> Plan:
+        """Run the preflight for a request with these fields, on a worker with these settings."""
+        request = ReplacementRequest.model_validate({"user_cluster": self.target.user_cluster, **fields})
+        runs = ScriptedRuns()
+        tools = Toolbox(self.cluster, Settings(failure_probe_seconds=0, **(settings or {})), IDENTITY, runs)
+        result = await ActivityEnvironment().run(PreflightActivities(tools).preflight, request)
+        assert runs.cancelled == [], "the preflight must not cancel a run"
+        return result.plan
+
+    async def planned_target(self) -> ReplacementTarget:
+        """Run the preflight, assert that no check refuses, and return the target of the plan."""
+        plan = await self.plan()
+        assert plan.target is not None, plan.refusals
+        return plan.target
+
+    def survivors(self) -> Survivors:
+        """Return the product's client for the surviving members."""
+        return Survivors(self.tools)
 
     async def stateful_set(self) -> Object:
         """The StatefulSet as it is."""
@@ -131,15 +170,15 @@ class Bench:
 
 
 @pytest.fixture
-async def bench(world: World, cluster: AdminCluster) -> Bench:
+async def harness(scratch: ScratchNamespace, cluster: AdminCluster) -> ActivityHarness:
     """A StatefulSet without pods (nothing schedules them), a node, and pins that fit."""
-    node = await world.node()
-    made = await cluster.create(STATEFUL_SET, stateful_set(), world.namespace)
+    node = await scratch.node()
+    made = await cluster.create(STATEFUL_SET, stateful_set(), scratch.namespace)
     made_node = await cluster.get(NODE, node)
     assert made_node is not None
     target = TARGET.model_copy(
         update={
-            "user_cluster": world.namespace,
+            "user_cluster": scratch.namespace,
             "stateful_set_uid": made["metadata"]["uid"],
             "update_strategy": made["spec"]["updateStrategy"],
             "flag": find_flag(made["spec"]["template"]["spec"], "kube-etcd"),
@@ -148,7 +187,14 @@ async def bench(world: World, cluster: AdminCluster) -> Bench:
             "pdb_uid": None,
         }
     )
-    return Bench(cluster, target)
+    return ActivityHarness(cluster, target)
+
+
+@asynccontextmanager
+async def activities_in_lab(options: LabOptions) -> AsyncIterator[ActivityHarness]:
+    """Start a lab, and yield a harness for its user cluster."""
+    async with lab_backend(as_asked(options)) as backend:
+        yield ActivityHarness.in_lab(backend)
 
 
 class _WithoutServices:

@@ -1,4 +1,4 @@
-"""What a story needs of the place where it is played: the model's room, or a lab with real etcd."""
+"""What the fault matrix needs from a backend: user clusters that have a failed member."""
 
 from __future__ import annotations
 
@@ -12,9 +12,6 @@ from lab.judge import Sighting
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
 from tests.support.faults.judge import Look
-from tests.support.faults.proxy import Proxy
-
-Handle = WorkflowHandle[Any, ReplacementResult]
 
 
 class FailedCluster(Protocol):
@@ -48,18 +45,10 @@ class FailedCluster(Protocol):
         """Let it join, if it was kept from it."""
 
 
-class Stage(Protocol):
-    """Where replacements run, with the wire between the worker and the API server."""
+class ClusterPool(Protocol):
+    """Provides one user cluster for each scenario, and reuses it if the scenario left it intact."""
 
-    @property
-    def proxy(self) -> Proxy:
-        """The wire."""
-
-    @property
-    def temporal(self) -> Client:
-        """The server that runs them."""
-
-    async def user_cluster(
+    async def failed_cluster(
         self, pod_management: str, *, alarm: bool = False, dead: bool = False, lost_disk: bool = False
     ) -> FailedCluster:
         """A user cluster with a failed member: with an alarm, on a dead node, and with its disk lost, if wished."""
@@ -72,10 +61,10 @@ class Stage(Protocol):
 
 
 async def start(
-    stage: Stage, workflow: str, prefix: str, namespace: str, queue: str, **fields: Any
+    client: Client, workflow: str, prefix: str, namespace: str, queue: str, **fields: Any
 ) -> WorkflowHandle[Any, Any]:
     """Start a workflow for a user cluster, under the id that keeps a second one out; one that runs is taken."""
-    return await stage.temporal.start_workflow(
+    return await client.start_workflow(
         workflow,
         {"user_cluster": namespace, **fields},
         id=f"{prefix}.{namespace}",

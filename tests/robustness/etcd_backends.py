@@ -1,4 +1,4 @@
-"""Two beds for the same tests of etcd: the model, and real processes on the loopback.
+"""Two backends for the same tests of etcd: the model, and real processes on the loopback.
 
 Both take `etcdctl` command lines, so that what the model says is compared down to the JSON. The real one runs with
 short intervals and without fsync; TLS would change nothing of what is asked.
@@ -26,7 +26,7 @@ STOPPED_LISTENER = '"msg":"listener failed","error":"server is stopping"'
 """Since 3.6, a member that its peers reject sometimes ends with this fatal message and exit code 1, not with 0."""
 
 
-class Bed(Protocol):
+class EtcdBackend(Protocol):
     """Three members of one etcd, each with a directory."""
 
     poll: float
@@ -65,7 +65,7 @@ class Bed(Protocol):
         """End everything."""
 
 
-class ModelBed:
+class ModelEtcd:
     """The model; its clock moves with each question, so that nothing is waited for."""
 
     poll = 0.0
@@ -112,7 +112,7 @@ class ModelBed:
         return None
 
 
-class RealBed:
+class RealEtcd:
     """Real processes on free ports."""
 
     poll = 0.1
@@ -136,7 +136,7 @@ class RealBed:
             "data-dir": self._data(name),
             "initial-cluster-state": state,
             "initial-cluster": ",".join(f"{other}={self.peer_url(other)}" for other in initial),
-            "initial-cluster-token": "bed",
+            "initial-cluster-token": "membership-test",
             "initial-advertise-peer-urls": peer,
             "listen-peer-urls": peer,
             "listen-client-urls": client,
