@@ -1,12 +1,12 @@
-"""Leaves out the tests whose needs (`@pytest.mark.needs("kubernetes")`) this machine does not meet, and says so.
+"""Deselects the tests whose needs (`@pytest.mark.needs("kubernetes")`) this machine does not meet, and reports them.
 
-Two needs are of time. `needs("minutes")` is for what CI runs and `make test` elsewhere does not: each shows on a whole
-cluster what a cheaper test shows of a part, or is one more row of a table. `needs("time")` is for `make test-full`
-alone: the other rows of a table of which CI plays one.
+Two needs are about duration. `needs("minutes")` marks tests that CI runs and a local `make test` does not: they
+repeat on a whole cluster what a cheaper test shows for a part, or are further rows of a table. `needs("time")` marks
+tests that only `make test-full` runs: the remaining rows of a table of which CI runs one.
 
-Tests run side by side, since most of them wait: those of one file together, as they share what is started for them;
-each end-to-end test by itself, since it starts its own; and what runs on a real control plane in two rows, one after
-the other in each, since a control plane takes a good part of a core even when it idles.
+Tests run in parallel, since most of them wait. The tests of one file stay together, because they share fixtures. Each
+end-to-end test is scheduled separately, because it starts its own servers. Tests on a real control plane run in two
+serial groups, because a control plane uses much of a core even when idle.
 """
 
 from __future__ import annotations
@@ -37,15 +37,15 @@ __all__ = ["server"]
 pytest.register_assert_rewrite("tests.support.product")
 
 ON_A_REAL_CONTROL_PLANE = re.compile(r"\[(.*-)?real(-.*)?\]")
-BY_THEMSELVES = {"e2e", "attacks"}
+END_TO_END = {"e2e", "attacks"}
 MATRIX = "robustness/test_quick_tier"
 UNIT = "tests/unit/"
 LEFT_OUT: pytest.StashKey[Counter[str]] = pytest.StashKey()
-TOLD: pytest.StashKey[list[str]] = pytest.StashKey()
+SUMMARY_LINES: pytest.StashKey[list[str]] = pytest.StashKey()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Announce the marker, since markers are strict; no test writes into the audit of whoever runs it."""
+    """Register the marker, and keep tests from writing to the audit store of whoever runs them."""
     os.environ[AUDIT] = ""
     if not hasattr(config, "workerinput"):  # pytest's workers inherit it
         state = TemporaryDirectory(prefix="state-", ignore_cleanup_errors=True)
@@ -56,18 +56,18 @@ def pytest_configure(config: pytest.Config) -> None:
         config.option.tx = [f"popen//python={shlex.join(program(PYTHON))}" for _ in config.option.tx]
     config.addinivalue_line("markers", f"needs(*names): what the test needs, of {', '.join(NEEDS)}")
     config.stash[LEFT_OUT] = Counter()
-    config.stash[TOLD] = []
+    config.stash[SUMMARY_LINES] = []
     config.pluginmanager.register(loopback)
 
 
 @pytest.fixture(scope="session")
-def tell(pytestconfig: pytest.Config) -> Callable[[str], None]:
-    """Say something in the closing lines."""
-    return pytestconfig.stash[TOLD].append
+def add_to_summary(pytestconfig: pytest.Config) -> Callable[[str], None]:
+    """A function that adds a line to the summary of the test run."""
+    return pytestconfig.stash[SUMMARY_LINES].append
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect what cannot run here."""
+    """Deselect the tests that cannot run on this machine, and put the slowest first."""
     present = {name: need.present() for name, need in NEEDS.items()}
     kept: list[pytest.Item] = []
     left_out: list[pytest.Item] = []
@@ -78,20 +78,20 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         config.stash[LEFT_OUT].update(missing[:1])
     if left_out:
         config.hook.pytest_deselected(items=left_out)
-    items[:] = sorted(kept, key=lambda item: _short(item.nodeid))
+    items[:] = sorted(kept, key=lambda item: _duration_rank(item.nodeid))
 
 
-def _short(nodeid: str) -> int:
-    """What takes minutes begins first, so that no worker is left alone with it at the end; what takes moments, last."""
+def _duration_rank(nodeid: str) -> int:
+    """Sort key: tests that take minutes come first, so that no worker is left alone with one; unit tests come last."""
     if ON_A_REAL_CONTROL_PLANE.search(nodeid) or MATRIX in nodeid:
         return 0
-    if _by_itself(nodeid):
+    if _is_end_to_end(nodeid):
         return 1
     return 3 if nodeid.startswith(UNIT) else 2
 
 
-def _by_itself(nodeid: str) -> bool:
-    return bool(BY_THEMSELVES & set(Path(nodeid.partition("::")[0]).parts))
+def _is_end_to_end(nodeid: str) -> bool:
+    return bool(END_TO_END & set(Path(nodeid.partition("::")[0]).parts))
 
 
 def _folder(scope: str) -> str:
@@ -99,15 +99,15 @@ def _folder(scope: str) -> str:
 
 
 class SideBySide(LoadScopeScheduling):
-    """What is run by one worker, one after the other.
+    """Groups the tests that one pytest worker runs in sequence.
 
-    A worker stays with a folder, whose files share what it has started for them, until none of them is left.
+    A worker stays with a folder until no file of it is left, because the files of a folder share fixtures.
     """
 
     def _split_scope(self, nodeid: str) -> str:
         if ON_A_REAL_CONTROL_PLANE.search(nodeid):
-            return f"a real control plane, {'end to end' if _by_itself(nodeid) else 'in parts'}"
-        return nodeid if _by_itself(nodeid) else nodeid.partition("::")[0]
+            return f"a real control plane, {'end to end' if _is_end_to_end(nodeid) else 'in parts'}"
+        return nodeid if _is_end_to_end(nodeid) else nodeid.partition("::")[0]
 
     def _assign_work_unit(self, node: Any) -> None:
         if next(iter(self.workqueue)).endswith(".py"):  # none is left that takes minutes
@@ -121,32 +121,32 @@ class SideBySide(LoadScopeScheduling):
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> SideBySide:
-    """Instead of one of xdist's own distributions; in the order of the collection, not by the number of tests."""
+    """Use `SideBySide` as xdist's scheduler, in the order of collection instead of by the number of tests."""
     config.option.loadscopereorder = False
     return SideBySide(config, log)
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """A worker tells the controller, which itself collects nothing."""
+    """Pass a worker's counts and summary lines to the controller, which collects no tests itself."""
     if hasattr(session.config, "workeroutput"):
         counts = session.config.stash[LEFT_OUT]
         session.config.workeroutput["left_out"] = dict(counts)
-        session.config.workeroutput["told"] = session.config.stash[TOLD]
+        session.config.workeroutput["summary_lines"] = session.config.stash[SUMMARY_LINES]
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """Every worker has collected the same: what one says holds for all."""
+    """Receive a worker's counts and summary lines. All workers collect the same tests, so their counts are equal."""
     config: pytest.Config = node.config  # of the controller: the worker's own is elsewhere
-    said: dict[str, int] | None = getattr(node, "workeroutput", {}).get("left_out")
-    if said is not None:
-        config.stash[LEFT_OUT] = Counter(said)
-    config.stash[TOLD] += getattr(node, "workeroutput", {}).get("told", [])
+    counts: dict[str, int] | None = getattr(node, "workeroutput", {}).get("left_out")
+    if counts is not None:
+        config.stash[LEFT_OUT] = Counter(counts)
+    config.stash[SUMMARY_LINES] += getattr(node, "workeroutput", {}).get("summary_lines", [])
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Say what the tests have to say, which fallbacks are in use, and in one line what was left out and why."""
-    for line in (*config.stash[TOLD], *fallbacks(), *postgres.fallback()):
+    """Print the tests' summary lines, the fallbacks in use, and which tests were left out and why."""
+    for line in (*config.stash[SUMMARY_LINES], *fallbacks(), *postgres.fallback()):
         terminalreporter.write_line(line)
     if counts := config.stash[LEFT_OUT]:
         reasons = "; ".join(f"{count} ({NEEDS[name].missing})" for name, count in sorted(counts.items()))

@@ -41,7 +41,7 @@ async def test_a_worker_that_may_everything(
     refused = [check for check in seen.values() if check.verdict is Verdict.REFUSE]
     assert refused == []
     assert "--initial-cluster-state=new" in seen["etcd"].evidence
-    assert seen["PodDisruptionBudget"].verdict is Verdict.WARN  # there is none on this bench
+    assert seen["PodDisruptionBudget"].verdict is Verdict.WARN  # the harness creates none
     assert seen["snapshots"].verdict is Verdict.OK
     assert seen["utility image"].verdict is Verdict.OK
 

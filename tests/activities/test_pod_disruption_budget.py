@@ -29,7 +29,7 @@ async def budget(harness: ActivityHarness) -> Object | None:
 
 
 async def with_budget(harness: ActivityHarness) -> tuple[PodDisruptionBudgetActivities, Backup]:
-    """A bench whose budget is pinned and backed up."""
+    """A harness whose PDB is part of the target and is backed up."""
     made = await harness.cluster.create(PDB, ORIGINAL, harness.target.user_cluster)
     harness.target = harness.target.model_copy(update={"pdb_uid": made["metadata"]["uid"]})
     await harness.claim()

@@ -57,7 +57,7 @@ WORST = ("preflight", "evict_failed_pod", "remove_member", "restart_replaced_pod
 async def judged_product(
     options: LabOptions, directory: Path, **settings: str
 ) -> AsyncIterator[ProductHarness]:
-    """A scene whose end is judged."""
+    """Start the product in a lab, and run the judge when the block ends."""
     async with product_in_lab(options, directory, **settings) as product, judged(product.lab, product.client):
         yield product
 

@@ -11,12 +11,12 @@ SITUATIONS = [*causes.SITUATIONS, *failures.SITUATIONS]
 
 
 @pytest.fixture(scope="module")
-def table(tell):
+def table(add_to_summary):
     rows = [("SITUATION", "VERDICT", "SENTENCE")]
     yield rows
     names, verdicts = (max(len(row[column]) for row in rows) for column in (0, 1))
     for name, verdict, sentence in rows:
-        tell(f"{name:{names}}  {verdict:{verdicts}}  {sentence}")
+        add_to_summary(f"{name:{names}}  {verdict:{verdicts}}  {sentence}")
 
 
 @pytest.mark.parametrize("situation", [each.parameter() for each in SITUATIONS])

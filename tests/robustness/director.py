@@ -31,7 +31,7 @@ from tests.robustness.hung_worker import restart_hung_worker
 from tests.robustness.standstill import while_it_comes_on
 from tests.support.backends import Backend
 from tests.support.faults.cluster_pool import ClusterPool, FailedCluster, start
-from tests.support.faults.judge import EVERYTHING_BACK, Look, judge
+from tests.support.faults.judge import EVERYTHING_BACK, ClusterState, judge
 from tests.support.faults.judge import Story as Seen
 from tests.support.faults.killer import Mortal
 from tests.support.faults.proxy import (
@@ -118,7 +118,7 @@ class Play:
         self._tasks: list[asyncio.Task[None]] = []
         self._handle: Handle
         self._cluster: FailedCluster
-        self._before: Look
+        self._before: ClusterState
         self._started_anew = asyncio.Event()
         self._asked = asyncio.Event()
         self._one_at_a_time = asyncio.Lock()

@@ -18,7 +18,7 @@ from lab.nodes.tasks import cancelled
 from tests.support.backends.lab import LabBackend
 from tests.support.faults import user_cluster
 from tests.support.faults.cluster_pool import FailedCluster, start
-from tests.support.faults.judge import Listed, Look
+from tests.support.faults.judge import ClusterState, Listed
 from tests.support.faults.proxy import Call, Proxy, command_of
 from tests.support.faults.user_cluster import FAILED
 from tests.support.lab.remote_exec import execute
@@ -55,7 +55,7 @@ class LabCluster:
         """Every id that a command named and that is not listed any more, and every one that vanished."""
         return self._gone
 
-    async def look(self) -> Look:
+    async def look(self) -> ClusterState:
         status = await self._lab.status()
         members = [Listed(member.id, member.name, member.learner) for member in status.members]
         now = {member.id for member in members}

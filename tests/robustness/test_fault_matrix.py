@@ -69,8 +69,3 @@ def test_nothing_is_dropped_without_an_exec_and_nothing_comes_after_the_last() -
     assert Cell(row(2), Fault.DROPPED) not in wanted
     assert Cell(row(3), Fault.DROPPED) in wanted
     assert Cell(row(9), Fault.TERMINATED_AFTER) not in wanted
-
-
-def test_a_story_is_named_by_its_cells() -> None:
-    story = Story(Way.BACK, (Cell(row(1, Way.BACK), Fault.TWIN),))
-    assert story.name == "back/back_1 x twin"

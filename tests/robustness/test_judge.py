@@ -8,7 +8,7 @@ import pytest
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.support.faults.judge import Listed, Look, Pod, Story, judge
+from tests.support.faults.judge import ClusterState, Listed, Pod, Story, judge
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 FAILED = "kube-etcd-1"
@@ -19,7 +19,7 @@ ON_DELETE = {"type": "OnDelete"}
 KEYS = frozenset({"a", "b"})
 OLD = (Listed("a0", NAMES[0]), Listed("a1", FAILED), Listed("a2", NAMES[2]))
 NEW = (Listed("a0", NAMES[0]), Listed("ff", FAILED), Listed("a2", NAMES[2]))
-AT_FIRST = Look(
+AT_FIRST = ClusterState(
     budget=BUDGET,
     flag="new",
     strategy=ROLLING,

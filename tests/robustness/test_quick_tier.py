@@ -42,15 +42,15 @@ def is_played(cell: Cell) -> bool:
 
 
 @pytest.fixture(scope="module")
-def played(tell: Callable[[str], None]) -> Played:
+def played(add_to_summary: Callable[[str], None]) -> Played:
     """The cells, and what each came to."""
     ways = tuple(Way) if NEEDS["minutes"].present() else WAYS_IN_EVERY_RUN
     _, wanted, result = asyncio.run(quick.play(is_played, ways))
     assert not result.apart, "wrong as a whole, clean in parts: " + "\n".join(result.apart)
     clean = sum(said == CLEAN for said in result.verdicts.values())
-    tell(f"Fault matrix: {clean} of {len(wanted)} cells clean, in {result.stories} replacements.")
+    add_to_summary(f"Fault matrix: {clean} of {len(wanted)} cells clean, in {result.stories} replacements.")
     for stacks in result.hung:
-        tell(f"A worker hung, and was restarted: {stacks}")
+        add_to_summary(f"A worker hung, and was restarted: {stacks}")
     return wanted, result.verdicts
 
 

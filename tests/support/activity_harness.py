@@ -67,7 +67,7 @@ async def cluster(control_plane: ControlPlane) -> AsyncIterator[AdminCluster]:
 
 
 class ScriptedRuns:
-    """What Temporal says of runs, by first run id; nothing is known of any other."""
+    """A stand-in for Temporal's answers about runs, by first run id. Any other run is unknown."""
 
     def __init__(self) -> None:
         self.states: dict[str, Chain] = {}
@@ -119,12 +119,12 @@ class ActivityHarness:
         return harness
 
     def input(self, kind: type[Input], phase: Phase = Phase.PROTECTING, **fields: Any) -> Input:
-        """The next order of the run that holds the record."""
+        """Return the next step input of the run that holds the record."""
         self.generation += 1
         return kind(target=self.target, fence=self.fence(self.generation, phase), **fields)
 
     def fence(self, generation: int, phase: Phase = Phase.PROTECTING, **changes: Any) -> Fence:
-        """A fence of this run."""
+        """Return a fence of this run for a step number (`generation`)."""
         fence = Fence(
             workflow_id=f"replace-etcd.{self.target.user_cluster}",
             first_run_id=self.run_id,
@@ -140,7 +140,7 @@ class ActivityHarness:
         return done
 
     async def claim(self) -> None:
-        """Take the record, as the workflow does before its first change."""
+        """Claim the record, as the workflow does before its first change."""
         await self.run(RecordActivities(self.tools).claim_replacement_record, self.input(StepInput))
 
     async def plan(self, settings: dict[str, Any] | None = None, **fields: Any) -> Plan:
@@ -163,7 +163,7 @@ class ActivityHarness:
         return Survivors(self.tools)
 
     async def stateful_set(self) -> Object:
-        """The StatefulSet as it is."""
+        """Read etcd's StatefulSet."""
         found = await self.cluster.get(STATEFUL_SET, "kube-etcd", self.target.user_cluster)
         assert found is not None
         return found
@@ -171,7 +171,7 @@ class ActivityHarness:
 
 @pytest.fixture
 async def harness(scratch: ScratchNamespace, cluster: AdminCluster) -> ActivityHarness:
-    """A StatefulSet without pods (nothing schedules them), a node, and pins that fit."""
+    """A harness whose target is a new node and a StatefulSet whose pods are never scheduled."""
     node = await scratch.node()
     made = await cluster.create(STATEFUL_SET, stateful_set(), scratch.namespace)
     made_node = await cluster.get(NODE, node)
@@ -198,7 +198,7 @@ async def activities_in_lab(options: LabOptions) -> AsyncIterator[ActivityHarnes
 
 
 class _WithoutServices:
-    """An admin cluster that refuses everything about Services."""
+    """An admin cluster that forbids every request about Services."""
 
     def __init__(self, cluster: AdminCluster) -> None:
         self._cluster = cluster
@@ -213,12 +213,12 @@ class _WithoutServices:
 
 
 def without_services(tools: Toolbox) -> Toolbox:
-    """A worker whose right to Services was revoked."""
+    """Return the toolbox of a worker whose rights on Services were revoked."""
     return replace(tools, cluster=cast(AdminCluster, _WithoutServices(tools.cluster)))
 
 
 def stateful_set() -> Object:
-    """As the vendor writes it: the strategy named, `rollingUpdate` left out."""
+    """Return the StatefulSet as the vendor writes it: with a strategy type, but without `rollingUpdate`."""
     labels = {"app": "kube-etcd"}
     container = {"name": "kube-etcd", "image": "etcd", "args": ["--name=x", "--initial-cluster-state=new"]}
     return {

@@ -1,4 +1,4 @@
-"""A ValidatingAdmissionPolicy, as the owner of an admin cluster has it."""
+"""Creates a ValidatingAdmissionPolicy, as the owner of an admin cluster might."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PATH = f"/apis/{API}/validatingadmission"
 async def deny(
     admin: KubeClient, name: str, operation: str, resource: str, *, but: str = "false", message: str
 ) -> None:
-    """Refuse an operation with a message, `but` for what this expression admits; it holds some moments later."""
+    """Deny an operation with a message, unless the expression `but` is true. The policy takes effect after a delay."""
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": [operation], "resources": [resource]}
     spec = {
         "failurePolicy": "Fail",
@@ -30,5 +30,5 @@ async def deny(
 
 
 async def admit_again(admin: KubeClient, name: str) -> None:
-    """Take the policy back."""
+    """Delete the policy that `deny` created."""
     await admin.request("DELETE", f"{PATH}policybindings/{name}")

@@ -1,4 +1,4 @@
-"""What must hold after a replacement, however it ended."""
+"""Assertions that must hold after every replacement, whatever its outcome."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BLOCKING = {
 
 
 async def nothing_left_behind(product: ProductHarness) -> None:
-    """No record, no utility Pod, no holder's annotation; the failed pod carries the flag that it had."""
+    """Assert that no record, utility Pod or node annotation is left, and that the pod has its original flag."""
     assert await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
     assert await product.cluster.get(POD, "etcd-utility-1", NAMESPACE) is None
     for node in await product.cluster.find(NODE):

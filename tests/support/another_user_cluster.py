@@ -1,4 +1,4 @@
-"""Another user cluster in the lab's admin cluster: its etcd is like the first one's, with volumes of its own."""
+"""Adds a second user cluster to a lab: a copy of the first one's etcd, with its own volumes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class AnotherUserCluster:
         self._cluster = cluster
 
     async def set_up(self, *flags: str, env: Sequence[Object] = (), **fields: Any) -> None:
-        """Make it, with more flags and variables for etcd and other fields for its container, and write to it."""
+        """Create the user cluster, optionally with more flags, variables and container fields, and write keys to it."""
         cluster, namespace = self._cluster, self.namespace
         if await cluster.get(NAMESPACE, namespace) is None:
             await cluster.create(NAMESPACE, {"metadata": {"name": namespace}})
@@ -62,9 +62,9 @@ class AnotherUserCluster:
         await _until(self._has_written)
 
     async def destroy(self, replica: str, *, for_good: bool = False) -> None:
-        """Break a member: emptied, it is refused at its start by others that answer in time.
+        """Make a member fail by emptying its data directory, so that its peers reject it if they answer in time.
 
-        One that is broken `for_good` cannot open its database, whatever the others do.
+        With `for_good`, the member cannot open its database instead, so it fails whatever its peers do.
         """
         data = "/var/lib/etcd/member"
         damage = f"rm {data}/snap/db; mkdir {data}/snap/db" if for_good else f"rm -rf {data}"
@@ -80,7 +80,7 @@ class AnotherUserCluster:
         await _until(is_down)
 
     async def cluster_state(self) -> dict[str, Any]:
-        """What its replacement could change."""
+        """Read the objects that a replacement in this user cluster could change."""
         budget = await self._found(PDB, SETTINGS.pdb, self.namespace)
         return {
             "StatefulSet": (await self._found(STATEFUL_SET, SETTINGS.stateful_set, self.namespace))["spec"],
@@ -92,14 +92,14 @@ class AnotherUserCluster:
         }
 
     async def lost_nothing(self, before: dict[str, Any], failed: str) -> None:
-        """Three voters, each with every key; the budget, the edit and the survivors' pods as before."""
+        """Assert that three voters have every key, and that PDB, template and survivors' pods are as before."""
         after = await self.cluster_state()
         assert (after["StatefulSet"], after["budget"][1]) == (before["StatefulSet"], before["budget"][1])
         assert after["pods"] == before["pods"] | {failed: after["pods"][failed]}
         await self.has_every_key()
 
     async def has_every_key(self) -> None:
-        """Three voters, and each has every key that was acknowledged."""
+        """Assert that there are three voters, and that each has every acknowledged key."""
         listed = parse_members((await self.etcdctl(REPLICAS[0], "member", "list", "-w", "json")).stdout)
         assert len([member for member in listed if member.started and not member.learner]) == 3
         for replica in REPLICAS:
@@ -107,13 +107,13 @@ class AnotherUserCluster:
             assert set(read.stdout.split()) == set(KEYS), replica
 
     async def etcdctl(self, pod: str, *arguments: str) -> Any:
-        """Run `etcdctl` in one of its pods, against its own member."""
+        """Run `etcdctl` in one of the etcd pods, against the member in that pod."""
         access = documented_access(SETTINGS)
         command = etcdctl(list(arguments), access, endpoint=access.endpoint, seconds=5)
         return await self._cluster.execute(self.namespace, pod, SETTINGS.container, command, seconds=15)
 
     async def places(self) -> dict[str, str]:
-        """The node of each etcd pod."""
+        """Return the node of each etcd pod."""
         pods = await self._cluster.find(POD, self.namespace)
         return {
             pod["metadata"]["name"]: pod["spec"].get("nodeName", "")
@@ -129,7 +129,7 @@ class AnotherUserCluster:
         return False
 
     async def _has_written(self) -> bool:
-        """Write every key; on a busy machine a command may take too long."""
+        """Try to write every key, and return whether that succeeded; a command may time out on a busy machine."""
         with suppress(NotStarted, OutcomeUnknown):
             access = documented_access(SETTINGS)
             puts = "".join(f"put {key} {key}\n" for key in KEYS)
@@ -153,12 +153,12 @@ def _is_bound(claim: Object | None) -> bool:
 
 async def _until(holds: Callable[[], Awaitable[bool]]) -> None:
     async with asyncio.timeout(WITHIN):
-        while not await holds():  # noqa: ASYNC110 - only the cluster tells
+        while not await holds():  # noqa: ASYNC110 - the cluster can only be polled
             await asyncio.sleep(0.1)
 
 
 def _copy(found: Object, name: str | None = None, **spec: Any) -> Object:
-    """The same object for the other namespace, with another specification in places."""
+    """Copy an object for the other namespace, with some fields of its spec replaced."""
     metadata = {key: found["metadata"][key] for key in ("name", "labels") if key in found["metadata"]}
     kept = {key: value for key, value in found.items() if key not in ("metadata", "status")}
     if spec:

@@ -1,4 +1,4 @@
-"""The API as an ASGI application, a real Temporal server and store, the real workflow with scripted activities."""
+"""Runs the HTTP API in process, with a real Temporal server, audit store and workflow, and scripted activities."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ PEOPLE = {
 
 
 class Api:
-    """One API process as far as its clients can tell, and whatever they need to talk to it."""
+    """One instance of the API, and the HTTP clients and tokens for calling it."""
 
     def __init__(self, services: Services, secrets: dict[str, str]) -> None:
         self.services = services
@@ -42,31 +42,31 @@ class Api:
         self.app: FastAPI = app.build(services)
 
     def by(self, name: str | None, **headers: str) -> httpx.AsyncClient:
-        """A client that shows the token of that name, or none."""
+        """Return a client that sends the token with this name, or no token."""
         if name is not None:
             headers["Authorization"] = f"Bearer {self.secrets[name]}"
         transport = httpx.ASGITransport(self.app, raise_app_exceptions=False, client=("192.0.2.7", 4711))
         return httpx.AsyncClient(transport=transport, base_url="http://api.test", headers=headers)
 
     async def get(self, path: str, name: str | None = "ann", **more: Any) -> httpx.Response:
-        """GET."""
+        """Send a GET request."""
         async with self.by(name) as http:
             return await http.get(path, **more)
 
     async def post(
         self, path: str, body: Any = None, name: str | None = "ann", **headers: str
     ) -> httpx.Response:
-        """POST JSON."""
+        """Send a POST request with a JSON body."""
         async with self.by(name, **headers) as http:
             return await http.post(path, json=body)
 
     async def audit(self, run_id: str) -> list[Any]:
-        """The events of a run."""
+        """Return the audit events of a run."""
         return await self.services.audit.ask(lambda store: store.events_of(run_id))
 
 
 class Apis:
-    """As many API processes as a test wants, on one store."""
+    """Creates any number of API instances that share one audit store."""
 
     def __init__(self, client: Client, folder: Path, queue: str, stack: AsyncExitStack) -> None:
         self._client = client
@@ -88,7 +88,7 @@ class Apis:
         default: str = "",
         **settings: Any,
     ) -> Api:
-        """Another process; `admin_clusters` are those that it serves by name, each with its task queue."""
+        """Create an instance; `admin_clusters` maps the name of each admin cluster that it serves to a task queue."""
         usual: dict[str, Any] = {"token_rate_per_minute": 60_000, "address_rate_per_minute": 60_000}
         chosen = ApiSettings(tokens_file=self.tokens_file, **usual | settings)
         keeper = AuditKeeper(self.audit if audit is None else audit)
@@ -118,7 +118,7 @@ def api(apis: Apis) -> Api:
 
 
 async def eventually(ask: Callable[[], Awaitable[T | None]]) -> T:
-    """What is waited for, within a deadline."""
+    """Poll until there is a result, and return it; fail at the deadline."""
     async with asyncio.timeout(WITHIN):
         while True:
             if (found := await ask()) is not None:
@@ -127,7 +127,7 @@ async def eventually(ask: Callable[[], Awaitable[T | None]]) -> T:
 
 
 async def standing(api: Api, run_id: str, **wanted: Any) -> dict[str, Any]:
-    """Wait until a replacement stands as wanted."""
+    """Wait until the status of a replacement is as wanted."""
 
     told: dict[str, Any] = {}
 
@@ -145,6 +145,6 @@ async def standing(api: Api, run_id: str, **wanted: Any) -> dict[str, Any]:
 
 @asynccontextmanager
 async def working(client: Client, script: Any) -> AsyncIterator[None]:
-    """A worker while the block runs."""
+    """Run a worker during the block."""
     async with cli.working(client, script):
         yield

@@ -1,4 +1,4 @@
-"""`replace-etcd api` as a process of its own."""
+"""Runs `replace-etcd api` as a separate process."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ LISTENS = "the API listens"
 
 
 class Process:
-    """One that runs, and where it listens."""
+    """A running API process and its address."""
 
     def __init__(self, process: asyncio.subprocess.Process, url: str) -> None:
         self._process = process
         self.url = url
 
     async def end(self) -> int:
-        """As systemd and Kubernetes end it."""
+        """Stop the process as systemd and Kubernetes do."""
         self._process.send_signal(signal.SIGTERM)
         async with asyncio.timeout(WITHIN):
             return await self._process.wait()
 
 
 async def begin(*words: str, **environment: str) -> asyncio.subprocess.Process:
-    """Start the command with nothing of the caller's settings."""
+    """Start the command without the settings of whoever runs the tests."""
     own = {
         name: value for name, value in os.environ.items() if not name.startswith(("TEMPORAL_", "REPLACE_"))
     }
@@ -46,7 +46,7 @@ async def begin(*words: str, **environment: str) -> asyncio.subprocess.Process:
 
 
 async def said(*words: str, **environment: str) -> tuple[int, str, str]:
-    """Exit code, standard output and standard error of one that ends by itself."""
+    """Run a command that exits by itself; return its exit code, stdout and stderr."""
     process = await begin(*words, **environment)
     async with asyncio.timeout(WITHIN):
         out, err = await process.communicate()
@@ -55,7 +55,7 @@ async def said(*words: str, **environment: str) -> tuple[int, str, str]:
 
 @asynccontextmanager
 async def serving(environment: dict[str, str]) -> AsyncIterator[Process]:
-    """A server while the block runs."""
+    """Run an API server during the block."""
     process = await begin(**environment)
     assert process.stderr is not None
     try:
@@ -65,12 +65,12 @@ async def serving(environment: dict[str, str]) -> AsyncIterator[Process]:
         yield Process(process, json.loads(line)["url"])
     finally:
         if process.returncode is None:
-            process.terminate()  # its client, if killed, would leave it alone
+            process.terminate()  # killing only its client would leave the server running
             await process.wait()
 
 
 async def url_of(api: Component) -> str:
-    """Where one that logs to a file listens, once it does."""
+    """Wait until an API process writes its address to its log file, and return the URL."""
 
     async def listens() -> bool:
         return LISTENS in api.log.read_text()

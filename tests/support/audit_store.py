@@ -1,4 +1,4 @@
-"""A store on each database, and events to fill it with."""
+"""An audit store on each supported database, and events to fill it with."""
 
 import uuid
 from collections.abc import Callable, Iterator
@@ -26,14 +26,14 @@ def server() -> Iterator[str]:
 
 @pytest.fixture(params=["sqlite", "postgresql"])
 def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    """An empty database."""
+    """The URL of an empty database."""
     if request.param == "sqlite":
         return f"sqlite:///{tmp_path / 'state' / 'audit.db'}"
     return a_database(request.getfixturevalue("server"))
 
 
 def a_database(server: str) -> str:
-    """A new database on the server."""
+    """Create a database on the PostgreSQL server."""
     name = f"audit_{uuid.uuid4().hex[:8]}"
     engine = engine_of(server)
     with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
@@ -50,7 +50,7 @@ def store(url: str) -> Iterator[AuditStore]:
 
 
 class Run:
-    """One run's events."""
+    """Builds the audit events of one run."""
 
     def __init__(self, run_id: str = "", **about: Any) -> None:
         self.run_id = run_id or str(uuid.uuid4())
@@ -59,7 +59,7 @@ class Run:
         self._told = 0
 
     def event(self, kind: EventKind, outcome: Outcome | None = None, **data: Any) -> AuditEvent:
-        """The next one, a second later."""
+        """Build the next event, one second after the previous one."""
         self._told += 1
         return AuditEvent(
             run_id=self.run_id,
@@ -73,7 +73,7 @@ class Run:
         )
 
     def step(self, name: str, **fields: Any) -> AuditEvent:
-        """A step that took a second."""
+        """Build the event of a step that took one second."""
         event = self.event(EventKind.STEP)
         times = {
             "started_at": event.at.isoformat(),
@@ -82,7 +82,7 @@ class Run:
         return event.model_copy(update={"data": {"name": name, "attempts": 1, **times, **fields}})
 
     def whole(self, outcome: Outcome = Outcome.REPLACED) -> list[AuditEvent]:
-        """From the start to the end."""
+        """Build all events of the run, from its start to its end."""
         request = {"user_cluster": self._about["user_cluster"], "requested_by": "ann", "incident": "INC-7"}
         return [
             self.event(EventKind.STARTED, request=request),

@@ -1,4 +1,4 @@
-"""An API server that is too busy for one user."""
+"""Makes the API server reject the requests of one user as too many."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ FLOW = "flowcontrol.apiserver.k8s.io/v1"
 
 @asynccontextmanager
 async def too_busy_for(client: KubeClient, name: str, user: str) -> AsyncIterator[None]:
-    """An API server whose priority and fairness has no seat for a user, until the block ends.
+    """During the block, API Priority and Fairness has no free seat for the user.
 
-    A level without seats still carries out one request at a time: that one is here, and its body never ends.
+    A priority level without seats still runs one request at a time, so a request with an endless body takes that
+    place.
     """
     level = {"nominalConcurrencyShares": 0, "lendablePercent": 0, "borrowingLimitPercent": 0}
     limited = {"type": "Limited", "limited": level | {"limitResponse": {"type": "Reject"}}}
@@ -43,7 +44,7 @@ async def too_busy_for(client: KubeClient, name: str, user: str) -> AsyncIterato
 
 
 async def _until_classified(client: KubeClient, user: str, schema: str) -> None:
-    """Until the server puts the user's requests where the new rules say; it tells in each answer where it did."""
+    """Wait until the server assigns the user's requests to the new priority level, which each response names."""
     async with asyncio.timeout(30):
         while True:
             url, headers = f"{client.server}/api/v1/namespaces/default/pods", {"Impersonate-User": user}
@@ -54,7 +55,10 @@ async def _until_classified(client: KubeClient, user: str, schema: str) -> None:
 
 
 async def _sit(client: KubeClient, user: str) -> None:
-    """Have the only seat, by a question that anybody may ask; again when the server ends it after a minute."""
+    """Occupy the only seat with a request that every user may send.
+
+    Repeat it when the server ends it after a minute.
+    """
     headers = {"Impersonate-User": user, "Content-Type": "application/json"}
     url = f"{client.server}/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 

@@ -1,6 +1,7 @@
-"""Stands in for a program of the product, and exits as it does.
+"""Stands in for a program of the product, and exits with that program's exit code.
 
-Its words, environment and streams go to `command_server.py`. Dozens of tests start it, so it imports next to nothing.
+It passes its arguments, environment and streams to `command_server.py`. Dozens of tests start it, so it imports
+almost nothing.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import sys
 
 
 def main(address: str, *words: str) -> int:
-    """The command's exit code."""
+    """Run the command on the server, and return its exit code."""
     with socket.socket(socket.AF_UNIX) as server:
         server.connect("\0" + address)
         socket.send_fds(server, [b"\n"], [0, 1, 2])

@@ -1,8 +1,8 @@
-"""Starts programs without importing anew what they need, which takes seconds of the processor each time.
+"""A fork server that starts programs without repeating their imports, which take seconds of CPU time.
 
-A server has imported the product, and forks for each of them, which is a process all the same: with its own
-environment, streams, signals and exit code. So start `replace-etcd`, `worker.py` and the workers of pytest, all from
-one server. Tests that need the program as it is installed start it themselves.
+The server imports the product once and forks for each program. Each program is still a process with its own
+environment, streams, signals and exit code. One server starts `replace-etcd`, `worker.py` and pytest's workers. Tests
+that need the installed program start it themselves.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ ADDRESS = "COMMAND_SERVER"
 
 
 def program(name: str) -> list[str]:
-    """What stands for the program whose `main` this module has, or for Python's `-c`, before its own words."""
+    """Return the command prefix that runs a module's `main`, or Python's `-c`, through the server."""
     if ADDRESS not in os.environ:
         os.environ[ADDRESS] = _start()
     return [sys.executable, "-I", "-S", str(CLIENT), os.environ[ADDRESS], name]
 
 
 def _start() -> str:
-    """Start the server, which ends with this process; who connects before it has imported everything waits."""
+    """Start the server, which exits with this process. Clients wait until it has finished its imports."""
     with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind("")  # Linux chooses a name that is no file
+        listener.bind("")  # Linux chooses an abstract socket name
         listener.listen()
         subprocess.Popen(
             [sys.executable, "-P", __file__, str(listener.fileno())],
@@ -54,12 +54,12 @@ def _start() -> str:
 
 
 def _serve(listener: socket.socket) -> NoReturn:
-    for found in pkgutil.iter_modules(commands.__path__):  # the command line imports each when it is given
+    for found in pkgutil.iter_modules(commands.__path__):  # the CLI imports a command only when it is run
         import_module(f"{commands.__name__}.{found.name}")
     programs = {name: import_module(name).main for name in (COMMAND, WORKER)} | {PYTHON: _python}
     for name in TOO:
         import_module(name)
-    gc.freeze()  # a collection would copy the pages that all of them share
+    gc.freeze()  # a garbage collection would copy the pages that the children share
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     while True:
         ready, _, _ = select.select([listener, sys.stdin], [], [])
@@ -72,15 +72,15 @@ def _serve(listener: socket.socket) -> NoReturn:
 
 
 def _python() -> None:
-    """As `python -c` does, which is all that starts a worker of pytest."""
+    """Imitate `python -c`, which is how pytest starts its workers."""
     main = sys.modules["__main__"] = ModuleType(
         "__main__"
     )  # what multiprocessing imports in each of its processes
-    exec(sys.argv[sys.argv.index("-c") + 1], vars(main))  # noqa: S102 - its own words
+    exec(sys.argv[sys.argv.index("-c") + 1], vars(main))  # noqa: S102 - the code comes from pytest
 
 
 def _attend(connection: socket.socket, programs: dict[str, Callable[[], int | None]]) -> NoReturn:
-    """Run one program, and tell its client the process id and then the exit code."""
+    """Run one program, and send its client the process id and then the exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     _, streams, _, _ = socket.recv_fds(connection, 1, 3)
     with connection.makefile() as request:

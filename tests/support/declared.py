@@ -1,4 +1,4 @@
-"""What the activities declare of themselves, by their names."""
+"""The `@step` options of all activities, by activity name."""
 
 import worker
 from replace_etcd.step import StepOptions, options_of
@@ -11,8 +11,10 @@ DECLARED: dict[str, StepOptions] = {
 }
 WAITS = {name for name, options in DECLARED.items() if options.waits}
 COMPENSATIONS = {name for name, options in DECLARED.items() if options.total is None and not options.limit}
-"""Those that only undo, or end: no step on the way forward."""
-TELLING = {"append_audit_events", "send_notification"}
+"""The activities that only roll back or close a run."""
+REPORTING = {"append_audit_events", "send_notification"}
 JANITOR = {"find_interrupted_replacements", "take_over_record", "protect_stuck_replacement"}
-ON_THE_WAY = set(DECLARED) - COMPENSATIONS - TELLING - JANITOR - {"diagnose", "discover_etcd", "survey_etcd"}
-"""The steps of a replacement."""
+ON_THE_WAY = (
+    set(DECLARED) - COMPENSATIONS - REPORTING - JANITOR - {"diagnose", "discover_etcd", "survey_etcd"}
+)
+"""The forward steps of a replacement."""

@@ -1,4 +1,4 @@
-"""A Node that is deleted although its machine did not leave in peace."""
+"""Deletes a Node whose machine was lost without a drain."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from replace_etcd.cluster import NODE, POD, AdminCluster
 
 
 async def delete_node(cluster: AdminCluster, name: str) -> None:
-    """As a cloud's controller does with a lost machine; within a minute Kubernetes deletes the pods that were on it."""
+    """Delete the Node as a cloud controller does; Kubernetes deletes its pods within a minute."""
     node = await cluster.get(NODE, name)
     assert node is not None
     await cluster.delete(NODE, name, None, uid=node["metadata"]["uid"])
@@ -14,7 +14,7 @@ async def delete_node(cluster: AdminCluster, name: str) -> None:
 
 
 async def delete_pods(cluster: AdminCluster, name: str) -> None:
-    """By force, as for a Node with the taint `out-of-service`: no kubelet ends them."""
+    """Force-delete the node's pods, as for the taint `out-of-service`: no kubelet is there to stop them."""
     for pod in await cluster.find(POD, fields=f"spec.nodeName={name}"):
         metadata = pod["metadata"]
         await cluster.delete(POD, metadata["name"], metadata["namespace"], uid=metadata["uid"], grace=0)

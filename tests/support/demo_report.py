@@ -1,4 +1,4 @@
-"""What the demo's exit code 0 promises."""
+"""Checks the demo's report for what its exit code 0 promises."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ LAST_STEP = "delete_replacement_record"
 
 
 def holds(report: dict[str, Any]) -> None:
-    """Read the promise from the report by itself."""
+    """Check the promise with the report alone."""
     assert report["outcome"] == "replaced"
     assert report["workflow_id"] == "replace-etcd.user-cluster-1"
     assert (report["lost_writes"], report["survivor_restarts"]) == (0, 0)

@@ -1,4 +1,4 @@
-"""Reads the documents as their readers see them: sections, tables, names set as code."""
+"""Extracts sections, tables and inline code from the Markdown documents."""
 
 import re
 from pathlib import Path
@@ -8,12 +8,12 @@ DOCUMENTS = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
 
 
 def page(name: str) -> str:
-    """The text of a page below `docs/`."""
+    """Return the text of a page in `docs/`."""
     return (ROOT / "docs" / f"{name}.md").read_text()
 
 
 def section(text: str, title: str) -> str:
-    """What stands under a heading, up to the next one of the same or a higher level."""
+    """Return the text under a heading, up to the next heading of the same or a higher level."""
     level = re.search(rf"^(#+) {re.escape(title)}$", text, re.MULTILINE)
     assert level is not None, f"no section {title}"
     rest = text[level.end() :]
@@ -22,12 +22,12 @@ def section(text: str, title: str) -> str:
 
 
 def rows(text: str) -> list[list[str]]:
-    """The cells of the rows of every table, without the heads."""
+    """Return the cells of every table row, without the header rows."""
     tables = re.findall(r"(?:^\|.*\n?)+", text, re.MULTILINE)
     lines = [line for table in tables for line in table.splitlines()[2:]]
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
 
 
 def quoted(text: str) -> list[str]:
-    """What is set as code."""
+    """Return every piece of inline code."""
     return re.findall(r"`([^`]+)`", text)

@@ -1,4 +1,4 @@
-"""Keys for payloads, and a client that encrypts with them."""
+"""Keys for payload encryption, and a Temporal client that uses them."""
 
 import base64
 import os
@@ -11,11 +11,11 @@ from replace_etcd.temporal.encryption_keys import KeyFile
 
 
 def line(key_id: str) -> str:
-    """A new key, as its file has it."""
+    """Return a new key as a line of a key file."""
     return f"{key_id} {base64.b64encode(os.urandom(32)).decode()}\n"
 
 
 def encrypting(client: Client, keys: Path) -> Client:
-    """The same connection, with the keys of this file."""
+    """Return a client on the same connection that encrypts with the keys in this file."""
     converter = data_converter(Encryption(KeyFile(keys)), encrypts=True)
     return Client(**client.config() | {"data_converter": converter})

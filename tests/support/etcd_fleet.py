@@ -15,7 +15,7 @@ WITHIN = 60.0
 
 
 async def create_node(client: KubeClient, name: str, *, ready: bool = True) -> None:
-    """Create a node that has just said whether it is Ready."""
+    """Create a node with a fresh Ready condition, true or false."""
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     condition = {"type": "Ready", "status": str(ready), "lastHeartbeatTime": now, "lastTransitionTime": now}
     await client.create("nodes", {"metadata": {"name": name}, "status": {"conditions": [condition]}})
@@ -24,7 +24,7 @@ async def create_node(client: KubeClient, name: str, *, ready: bool = True) -> N
 async def create_etcd(
     client: KubeClient, namespace: str, nodes: Sequence[str], failed: Collection[int] = ()
 ) -> None:
-    """Create an etcd in a namespace of its own, with a pod on each of these nodes; those in `failed` crash."""
+    """Create an etcd in its own namespace, with a pod on each of these nodes; the pods in `failed` are crashing."""
     await client.create("namespaces", {"metadata": {"name": namespace}})
     made = copy.deepcopy(KUBECEPTION)
     made["metadata"]["namespace"] = namespace

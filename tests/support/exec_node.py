@@ -1,4 +1,4 @@
-"""A node agent that serves exec, and the API server pointed to it."""
+"""A Node whose exec requests the API server forwards to a minimal node agent."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.lab.scratch_namespace import ScratchNamespace
 
 @pytest.fixture
 async def node(scratch: ScratchNamespace, client: KubeClient, pki: AdminPki) -> AsyncIterator[str]:
-    """A node whose kubelet endpoint is the small node agent of these tests."""
+    """Provide a node whose kubelet endpoint is the minimal node agent of `lab.node_agent`."""
     name = await scratch.node()
     async with NodeAgent(pki) as agent:
         await point_to(client, name, agent.port)
@@ -22,7 +22,7 @@ async def node(scratch: ScratchNamespace, client: KubeClient, pki: AdminPki) -> 
 
 
 async def point_to(client: KubeClient, node: str, port: int) -> None:
-    """Write the node's address and the port of its kubelet."""
+    """Set the node's address and the port of its kubelet."""
     addresses = [{"type": "InternalIP", "address": "127.0.0.1"}]
     endpoints = {"kubeletEndpoint": {"Port": port}}
     body = {"status": {"addresses": addresses, "daemonEndpoints": endpoints}}

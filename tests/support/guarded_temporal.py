@@ -1,8 +1,8 @@
-"""Temporal's dev server permits everybody everything; this proxy in front of it does not.
+"""A proxy that adds authentication and authorization to Temporal's dev server, which has neither.
 
-It asks for a certificate or an API key, and refuses calls by their names. It passes on HTTP/2 frame by frame. Both ends
-must see the headers of every request, since later ones refer to them: a request that is refused begins at the server,
-too, and is reset there before it has a body.
+It requires a certificate or an API key, and refuses calls by name. It forwards HTTP/2 frame by frame. Both ends must
+see the headers of every request, because later headers refer to them. So a refused request also begins at the server,
+and is reset there before it has a body.
 """
 
 import asyncio
@@ -15,10 +15,10 @@ import trustme
 from hpack import Decoder, Encoder
 
 ONE_NAMESPACE_MAY_NOT = ("GetClusterInfo", "GetSearchAttributes", "ListNamespaces", "AddSearchAttributes")
-"""What Temporal refuses to an identity that may only write in one namespace."""
+"""The calls that Temporal refuses to an identity that may only write in one namespace."""
 
 PREFACE = 24
-"""Bytes with which each client of HTTP/2 begins."""
+"""The length of the preface with which an HTTP/2 client begins."""
 HEADERS, RST_STREAM = 1, 3
 END_STREAM, END_HEADERS, PADDED, PRIORITY = 1, 4, 8, 32
 CANCEL = bytes([0, 0, 0, 8])
@@ -27,7 +27,7 @@ SAID = {DEADLINE_EXCEEDED: "context deadline exceeded"}
 
 
 def certificates(folder: Path) -> tuple[ssl.SSLContext, dict[str, str]]:
-    """A server's context that asks for a certificate, and the settings of a client that has one."""
+    """Return a server's TLS context that requires a client certificate, and the settings of a client that has one."""
     authority = trustme.CA()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.verify_mode = ssl.CERT_REQUIRED
@@ -53,9 +53,9 @@ async def guarded(
     refused: Collection[str] = (),
     status: str = PERMISSION_DENIED,
 ) -> AsyncIterator[str]:
-    """Serve while the block runs, and yield the address; with a context, by TLS.
+    """Run the proxy during the block and yield its address; with a TLS context, it uses TLS.
 
-    `refused` names the calls that are answered with `status`; it may change meanwhile.
+    `refused` names the calls that are answered with `status`, and may be changed while the proxy runs.
     """
     if context:
         context.set_alpn_protocols(["h2"])
@@ -92,7 +92,7 @@ async def _ask(
     writer: asyncio.StreamWriter,
     refusal: Callable[[dict[str, str]], str | None],
 ) -> None:
-    """Pass requests on, and answer those that are refused."""
+    """Forward the client's requests, and answer the refused ones directly."""
     decoder, over = Decoder(), set()
     upstream.write(await reader.readexactly(PREFACE))
     while True:
@@ -113,7 +113,7 @@ async def _ask(
 
 
 async def _answer(answers: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Whole frames, so that a refusal is never written into one."""
+    """Forward the server's responses in whole frames, so that a refusal is never written into the middle of a frame."""
     while True:
         head, body = await _frame(answers)
         writer.write(head + body)
@@ -130,7 +130,7 @@ def _frame_of(kind: int, flags: int, stream: bytes, body: bytes) -> bytes:
 
 
 def _refused(status: str) -> bytes:
-    """Headers that the client does not remember: the server knows nothing of them."""
+    """Encode a refusal with headers that the client does not index, since the server does not know them."""
     fields = {
         ":status": "200",
         "content-type": "application/grpc",

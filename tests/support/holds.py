@@ -1,4 +1,4 @@
-"""Replacements that wait for people: what they ask, and what they have told the audit."""
+"""Helpers for scripted replacements that wait for a person, in a hold or for approval."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Handle = WorkflowHandle[Any, ReplacementResult]
 
 
 def resuming(step: Phase, **fields: Any) -> Plan:
-    """A plan that goes on from a step."""
+    """Return a plan that resumes an earlier run."""
     removed = step is not Phase.PROTECTING
     target = TARGET.model_copy(update={"is_removed": removed})
     resume = Resume(step=step, why="a test", backup=Backup(), previous_run_ids=["an-earlier-run"], **fields)
@@ -33,7 +33,7 @@ def dead_node(*, can_move: bool) -> Plan:
 
 
 async def asked(handle: Handle) -> Progress:
-    """Wait until it waits for somebody's word."""
+    """Wait until the replacement waits for a person's decision."""
     while True:
         progress = Progress.model_validate(await handle.query("progress"))
         if progress.waiting_for:
@@ -42,7 +42,7 @@ async def asked(handle: Handle) -> Progress:
 
 
 async def held(scripted: ScriptedWorker, failing: str, kind: str = "Invalid") -> Handle:
-    """A replacement that holds because this step failed; it goes on standing guard until somebody speaks."""
+    """Start a replacement that holds because this step failed; its guard runs until a person decides."""
     scripted.script.fail(failing, kind)
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
@@ -52,7 +52,7 @@ async def held(scripted: ScriptedWorker, failing: str, kind: str = "Invalid") ->
 
 
 async def waiting(handle: object) -> Progress:
-    """Wait until it waits for approval."""
+    """Wait until the replacement waits for approval."""
     while True:
         progress = Progress.model_validate(await handle.query("progress"))  # type: ignore[attr-defined]
         if progress.phase is Phase.WAITING_FOR_APPROVAL:
@@ -65,5 +65,5 @@ STORE, PEOPLE = "append_audit_events", "send_notification"
 
 
 def kinds(script: Script) -> list[str]:
-    """What was told, but for the steps."""
+    """Return the kinds of the audit events, without those of steps."""
     return [event.kind.value for event in script.events if event.kind is not EventKind.STEP]

@@ -1,4 +1,4 @@
-"""Interrupted replacements that the janitor finds, as a script answers."""
+"""Scripted results for the janitor's activities: records of interrupted replacements."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def found(
 
 
 def records(script: Script, *several: Restored) -> None:
-    """What the search finds, and what a take-over of the first of them gives."""
+    """Script the result of the search for records, and of taking over the first record."""
     script.answers[FIND] = RecordsFound(records=list(several))
     if several:
         script.answers[TAKE] = TakenOver(
@@ -38,7 +38,7 @@ def records(script: Script, *several: Restored) -> None:
 
 
 async def restored(scripted: ScriptedWorker, submitted: Any = None) -> Restored:
-    """Restore the one, and say what became of it."""
+    """Run the janitor for the single record, and return that record's result."""
     handle = await scripted.start_janitor(submitted or ONE)
     (record,) = (await handle.result()).records
     return record

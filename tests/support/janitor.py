@@ -1,4 +1,4 @@
-"""Starts a restoration as the command line does."""
+"""Starts the janitor for one user cluster, as the command line does."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ CHILD = f"restore-etcd.{NAMESPACE}"
 
 
 async def restore(client: Client, workflow_id: str = CHILD, **fields: str) -> Restored:
-    """A restoration that somebody starts."""
+    """Run the janitor for the user cluster, and return the result for its record."""
     handle = await client.start_workflow(
         TYPE,
         {"user_cluster": NAMESPACE, **fields},

@@ -1,6 +1,6 @@
-"""The last word on a replacement that met faults is a judge's, who knows nothing of them.
+"""Checks an end-to-end replacement with the judges of the fault tests, which do not know what faults were injected.
 
-It is the one of the fault matrix, on what is left, and the explorer's, on all the way there.
+The judge of the fault matrix checks the final state, and that of the explorer checks the states in between.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
 from replace_etcd.models.result import Outcome
-from tests.support.faults.judge import Look, Story
-from tests.support.faults.observations import Observations, View, Watcher, ended_orders, look, sightings
+from tests.support.faults.judge import ClusterState, Story
+from tests.support.faults.observations import Observations, View, Watcher, ended_steps, look, sightings
 from tests.support.faults.verdict import Excuses, verdict
 
 FAILED = "kube-etcd-1"
 WITHOUT_THE_SERVER = 5.0
-"""So long a look waits for an API server that is frozen: then it is worth nothing any more."""
+"""The timeout for reading from a frozen API server; a later answer would be out of date."""
 
 
 @asynccontextmanager
 async def judged(lab: LabClient, temporal: Client | None = None, failed: str = FAILED) -> AsyncIterator[None]:
-    """Within the block a healthy member fails and is replaced, whatever else happens; the judge finds nothing wrong.
+    """Observe the block, in which a healthy member fails and is replaced; assert that the judge finds no violation.
 
-    `temporal` has the histories of the replacements, if there are any.
+    `temporal` is the client from which the histories of the replacements are read, if there are any.
     """
     async with KubeClient.from_kubeconfig(lab.kubeconfig, timeout=WITHOUT_THE_SERVER) as kube:
         view = View(lab, kube)
@@ -42,16 +42,18 @@ async def judged(lab: LabClient, temporal: Client | None = None, failed: str = F
         finally:
             await cancelled(watching)
         await lab.stop_traffic()
-        story = await _story(view, failed, before, watcher.observations)
+        story = await _observed_scenario(view, failed, before, watcher.observations)
         if temporal:
-            watcher.observations.ended = await ended_orders(
+            watcher.observations.ended = await ended_steps(
                 temporal, view.place.namespace, watcher.observations.entries
             )
     wrong = verdict(story, watcher.observations, Excuses(), keeps_budget=False)
     assert not wrong, "; ".join(wrong)
 
 
-async def _story(view: View, failed: str, before: Look, observations: Observations) -> Story:
+async def _observed_scenario(
+    view: View, failed: str, before: ClusterState, observations: Observations
+) -> Story:
     evidence = await view.lab.evidence()
     after = await look(view, evidence)
     listed = (before.members, *(sample.members for sample in observations.samples))

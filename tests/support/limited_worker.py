@@ -1,4 +1,4 @@
-"""A worker that may do only what it was granted."""
+"""A worker identity that has only the rights that a test grants."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ RBAC = "rbac.authorization.k8s.io"
 async def worker(
     control_plane: ControlPlane, pki: AdminPki, scratch: ScratchNamespace, tmp_path: Path
 ) -> AsyncIterator[AdminCluster]:
-    """A worker with a certificate of its own and no rights."""
+    """Provide a worker identity with its own certificate and no rights."""
     name = scratch.unique("worker")
     kubeconfig = write_kubeconfig(
         tmp_path / "kubeconfig",
@@ -36,7 +36,7 @@ async def worker(
 
 
 async def grant(scratch: ScratchNamespace, wanted: list[Right]) -> None:
-    """Everything in one role, for the whole cluster: which namespace each is asked in is not the point here."""
+    """Grant the rights in one ClusterRole; these tests do not check the namespace of each right."""
     name = scratch.unique("replace-etcd")
     rules = [
         {

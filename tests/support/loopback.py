@@ -1,8 +1,8 @@
-"""Fails a test whose own process looks up or contacts anything but this machine; a plugin of pytest.
+"""A pytest plugin that fails a test whose own process resolves or contacts any host but this machine.
 
-Python announces such a call before it is made, and an exception there prevents it. The processes that tests start
-are not seen here: CI watches those, too (tests/network). No address of the lab's is allowed, since the lab's
-networks cannot be reached from here, and a packet to one would take the way out of the machine.
+Python raises an audit event before such a call, and an exception in the audit hook prevents the call. Processes that
+tests start are not covered here; CI watches those (tests/network). The lab's addresses are not allowed either: its
+networks are unreachable from this process, so a packet to them would leave the machine.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ CONTACTS = ("socket.connect", "socket.sendto", "socket.sendmsg")
 LOOKUPS = ("socket.getaddrinfo", "socket.gethostbyname")
 REVERSE_LOOKUP = "socket.gethostbyaddr"
 refused: list[str] = []
-"""Said again at the end of the test, which may have swallowed the exception."""
+"""Reported again at the end of the test, which may have swallowed the exception."""
 
 
 def pytest_configure() -> None:
-    """Watch this process until it ends: such a hook cannot be taken away."""
+    """Install the audit hook, which stays until the process exits."""
     sys.addaudithook(_refuse)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None]:
-    """Fail the test, or what sets it up or ends it, for every refusal in the meantime."""
+    """Fail the test, its setup or its teardown if a call was refused during it."""
     try:
         return (yield)
     finally:
@@ -56,12 +56,12 @@ def _refuse(event: str, arguments: tuple[Any, ...]) -> None:
 
 
 def _host(address: Any) -> Any:
-    """Only internet addresses begin with a text: a unix socket's is a path, a netlink socket's has numbers."""
+    """Return the host of an internet address. A Unix socket's address is a path, and a netlink socket's has numbers."""
     return address[0] if isinstance(address, tuple) and isinstance(address[0], str) else None
 
 
 def _is_address(host: str | bytes | None) -> bool:
-    """An address in digits is not looked up anywhere."""
+    """Whether the host is a numeric address, which needs no lookup."""
     try:
         ip_address(_text(host))
     except ValueError:

@@ -1,7 +1,8 @@
-"""What other people and machines do while a replacement is under way, and two places where it waits for them.
+"""Changes that other people and controllers make during a replacement, and two points where it waits for them.
 
-Before the removal it waits where a budget of another user cluster blocks the drain. After it, where the node stays
-cordoned for another replacement, so that the new member cannot start. Neither place depends on how fast anything is.
+Before the removal, the replacement waits while a PDB of another user cluster blocks the drain. After the removal, it
+waits while the node stays cordoned for another replacement, so that the new member cannot start. Neither point
+depends on timing.
 """
 
 from collections.abc import Callable
@@ -31,7 +32,7 @@ WITHIN = 480.0
 
 
 def etcd_35(kubernetes: str | None = None, pod_management: str = "OrderedReady") -> LabOptions:
-    """A lab with an etcd whose new members join as learners."""
+    """Return options for a lab with an etcd whose new members join as learners."""
     etcd = next(folder for folder in etcd_assets() if folder.name.startswith("3.5."))
     return LabOptions.model_validate(
         {"etcd": etcd, "kubernetes": kubernetes or default_control_plane(), "pod_management": pod_management}
@@ -39,7 +40,7 @@ def etcd_35(kubernetes: str | None = None, pod_management: str = "OrderedReady")
 
 
 async def into_the_drain(product: ProductHarness, **fields: Any) -> Handle:
-    """A replacement that waits before the removal."""
+    """Start a replacement, and return when it is blocked in the drain, before the removal."""
     await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
     handle = await product.start(**fields)
     await product.reach(handle, "drain_node")
@@ -47,14 +48,14 @@ async def into_the_drain(product: ProductHarness, **fields: Any) -> Handle:
 
 
 async def let_it_drain(product: ProductHarness) -> None:
-    """Nothing blocks the drain any more."""
+    """Delete the PDB that blocks the drain."""
     budget = await product.cluster.get(PDB, "blocks-the-drain", "user-cluster-2")
     assert budget is not None
     await product.cluster.delete(PDB, "blocks-the-drain", "user-cluster-2", uid=budget["metadata"]["uid"])
 
 
 async def into_the_window(product: ProductHarness, node: str = NODE_OF_FAILED, **fields: Any) -> Handle:
-    """A replacement whose member is removed, and whose new member is added and cannot start."""
+    """Start a replacement, and return when the new member is added but cannot start."""
     handle = await into_the_drain(product, **fields)
     await annotate(product, ANOTHER, "cordoned", node)
     await let_it_drain(product)
@@ -63,7 +64,7 @@ async def into_the_window(product: ProductHarness, node: str = NODE_OF_FAILED, *
 
 
 async def let_it_start(product: ProductHarness, node: str = NODE_OF_FAILED) -> None:
-    """The other replacement gives the node up."""
+    """Release the node on behalf of the other replacement, so that the new member can start."""
 
     def change(found: Object) -> Patch:
         kept = {k: v for k, v in found["metadata"]["annotations"].items() if k != ANOTHER}
@@ -76,14 +77,14 @@ async def let_it_start(product: ProductHarness, node: str = NODE_OF_FAILED) -> N
 
 
 async def a_learner_serves(product: ProductHarness) -> bool:
-    """And its pod is Ready: three Ready pods are one more than the budget as it was wants."""
+    """Whether a learner runs and its pod is Ready: with three Ready pods, the original PDB allows an eviction."""
     members = (await product.lab.status()).members
     pod = await product.cluster.get(POD, "kube-etcd-1", NAMESPACE)
     return is_ready(pod) and any(member.learner and member.started and member.healthy for member in members)
 
 
 async def annotate(product: ProductHarness, name: str, value: str | None, node: str = NODE_OF_FAILED) -> None:
-    """Put an annotation on a node, or take it away."""
+    """Set or remove an annotation of a node."""
 
     def change(found: Object) -> Patch:
         kept = {k: v for k, v in (found["metadata"].get("annotations") or {}).items() if k != name}
@@ -96,58 +97,58 @@ async def annotate(product: ProductHarness, name: str, value: str | None, node: 
 async def patch_node(
     product: ProductHarness, change: Callable[[Object], Patch], node: str = NODE_OF_FAILED
 ) -> None:
-    """Somebody else's edit of a node."""
+    """Patch a node, as another party would."""
     found = await product.cluster.get(NODE, node)
     assert found is not None
     await product.cluster.patch(NODE, node, None, change(found))
 
 
 async def edit(product: ProductHarness, path: str, value: object, op: str = "replace") -> None:
-    """Somebody else's edit of the StatefulSet."""
+    """Patch the StatefulSet, as another party would."""
     operation = {"op": op, "path": path, "value": value}
     await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [operation])
 
 
 async def stateful_set(product: ProductHarness) -> Object:
-    """The StatefulSet as it is."""
+    """Read etcd's StatefulSet."""
     found = await product.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
     assert found is not None
     return found
 
 
 async def restart_rollout(product: ProductHarness) -> None:
-    """`kubectl rollout restart`."""
+    """Do what `kubectl rollout restart` does."""
     restarted = {"kubectl.kubernetes.io/restartedAt": "2026-01-01T00:00:00Z"}
     await edit(product, "/spec/template/metadata/annotations", restarted, op="add")
 
 
 async def upgrade(product: ProductHarness) -> None:
-    """A new image, and an argument more."""
+    """Set a new image and add an argument in the pod template."""
     await edit(product, "/spec/template/spec/containers/0/image", "gcr.io/gke-on-prem-release/etcd:next")
     await edit(product, "/spec/template/spec/containers/0/args/-", "--snapshot-count=50000", op="add")
 
 
 async def undo_the_upgrade(product: ProductHarness, before: Object) -> None:
-    """The template as it was before, and the strategy that it had: what `left` asks a person for."""
+    """Restore the pod template and the update strategy, as `left` in the result asks a person to do."""
     await edit(product, "/spec/template", before["spec"]["template"])
     await edit(product, "/spec/updateStrategy", before["spec"]["updateStrategy"])
 
 
 async def pod_uids(product: ProductHarness) -> dict[str, str]:
-    """Every etcd pod and its uid."""
+    """Return the UID of each etcd pod."""
     pods = await product.cluster.find(POD, NAMESPACE, labels="app=kube-etcd")
     return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in pods}
 
 
 async def record_of(product: ProductHarness) -> Record:
-    """The record as it stands."""
+    """Read the record."""
     found = await product.cluster.get(CONFIG_MAP, RECORD, NAMESPACE)
     assert found is not None
     return Record.from_data(found["data"])
 
 
 async def asked(product: ProductHarness, handle: Handle) -> Progress:
-    """Wait until it waits for somebody's word."""
+    """Wait until the replacement waits for a person's decision."""
 
     async def asks() -> bool:
         return (await product.progress(handle)).waiting_for is not None
@@ -157,7 +158,7 @@ async def asked(product: ProductHarness, handle: Handle) -> Progress:
 
 
 async def nothing_left(product: ProductHarness) -> None:
-    """No record, no utility Pod, no annotation; every pod has the flag of the template, or the ConfigMap with it."""
+    """Assert that no record, utility Pod or annotation is left, and that all pods have the template's flag."""
     assert await product.cluster.get(CONFIG_MAP, RECORD, NAMESPACE) is None
     for pod in await product.cluster.find(POD, NAMESPACE):
         assert not pod["metadata"]["name"].startswith("etcd-utility")
@@ -170,7 +171,7 @@ async def nothing_left(product: ProductHarness) -> None:
 
 
 def flag_in(pod: Object) -> str:
-    """What a pod's own arguments say."""
+    """Return the value of `--initial-cluster-state` in a pod's arguments."""
     flag = "--initial-cluster-state="
     words: list[str] = pod["spec"]["containers"][0]["args"]
     return next(word.removeprefix(flag) for word in words if word.startswith(flag))
@@ -179,12 +180,12 @@ def flag_in(pod: Object) -> str:
 def replaced_though_survivors_restarted(
     result: ReplacementResult, report: LabReport, *, restarted: list[str]
 ) -> None:
-    """The promise, but for survivors that somebody else restarted."""
+    """Assert what `replaced` asserts, but allow survivors that another party restarted."""
     assert report.judgement.restarted == restarted
     judgement = report.judgement.model_copy(update={"survivor_restarts": 0})
     replaced(result, report.model_copy(update={"judgement": judgement}))
 
 
 def flag_of(found: Object) -> str:
-    """What the template of the StatefulSet says."""
+    """Return the value of `--initial-cluster-state` in the StatefulSet's template."""
     return flag_in(found["spec"]["template"])

@@ -1,4 +1,4 @@
-"""What the dashboard and the alert rules ask of Prometheus."""
+"""Reads the Prometheus queries of the dashboard and of the alert rules."""
 
 from __future__ import annotations
 
@@ -24,6 +24,6 @@ def panel_queries() -> list[str]:
 
 
 def named_metrics() -> set[str]:
-    """Every metric that they name."""
+    """Return every metric that the queries name."""
     queries = panel_queries() + [rule["expr"] for rule in alerts()]
     return set(re.findall(r"\b(?:replace_etcd|temporal)_\w+", "\n".join(queries)))

@@ -1,7 +1,7 @@
-"""What tests need beyond the locked packages, and how to get it: the only list of it.
+"""The only list of what tests need beyond the locked packages, and of how to install it.
 
-A test that needs what this machine lacks is deselected, and one closing line says what is missing, so that a green
-run never hides what it left out. `make test` works without any of it.
+A test whose needs this machine does not meet is deselected. The summary says what is missing, so that a green run
+never hides what it left out. `make test` works without any of these.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from lab.runner import isolation
 
 @dataclass(frozen=True)
 class Need:
-    """Something that may be missing: whether it is there, and what to say if it is not."""
+    """A prerequisite of tests: how to detect it, and the message if it is missing."""
 
     present: Callable[[], bool]
     missing: str
 
 
 def some_of(rows: Iterable[Any], *always: Any) -> list[Any]:
-    """A table of which `make test` plays these rows, and CI all others, too."""
+    """Return test parameters of which `make test` runs only the named ones, and CI runs all."""
     in_ci = pytest.mark.needs("minutes")
     return [
         row if row in always else pytest.param(*(row if isinstance(row, tuple) else [row]), marks=in_ci)
@@ -40,7 +40,7 @@ def some_of(rows: Iterable[Any], *always: Any) -> list[Any]:
 
 
 def _no_control_plane() -> str:
-    """Why there is none, in the lab's own sentence; empty where there is one."""
+    """Return the lab's reason why there is no real control plane; empty if there is one."""
     try:
         control_plane_folder()
     except MissingBinary as error:

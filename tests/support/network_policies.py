@@ -1,8 +1,8 @@
-"""Which ports pods reach while the kernel enforces the NetworkPolicies of `deploy/kubernetes`.
+"""Finds which ports pods can reach while the kernel enforces the NetworkPolicies of `deploy/kubernetes`.
 
-Each pod has a network namespace of its own, where a packet filter allows what the policy of its manifest allows. All
-else is refused at once, so that nobody waits for a timeout. This module is also the program that tries every port: it
-has to run in the namespaces of `lab.runner.isolation`.
+Each pod has its own network namespace, with a packet filter that allows what the policy in its manifest allows. All
+other packets are rejected at once, so that nothing waits for a timeout. This module is also the program that tries
+every port, and must run in the namespaces of `lab.runner.isolation`.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ REPLIES = "-m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
 
 
 def packet_filter(file: str, namespaces: Mapping[str, Json]) -> str:
-    """What `iptables-restore` reads in the pod of a manifest; `namespaces` has the labels for each address.
+    """Return the input of `iptables-restore` for a manifest's pod; `namespaces` maps addresses to namespace labels.
 
-    The pod's node always reaches it: Kubernetes exempts the kubelet's probes from every policy.
+    The pod's node can always reach the pod, because Kubernetes exempts the kubelet's probes from every policy.
     """
     text = (ROOT / "deploy" / "kubernetes" / file).read_text()
     found = {one["kind"]: one["spec"] for one in yaml.safe_load_all(text)}
@@ -56,7 +56,7 @@ def packet_filter(file: str, namespaces: Mapping[str, Json]) -> str:
 
 
 def _peers(rule: Json, namespaces: Mapping[str, Json]) -> Iterator[str]:
-    """The addresses that a rule selects by the labels of their namespaces; a rule without peers is for everybody."""
+    """Return the addresses that a rule selects by namespace labels; a rule without peers selects all addresses."""
     if "from" not in rule:
         yield ""
     for peer in rule.get("from", []):
@@ -65,14 +65,14 @@ def _peers(rule: Json, namespaces: Mapping[str, Json]) -> Iterator[str]:
 
 
 async def enforce(pod: Sandbox, rules: str) -> None:
-    """Let the kernel apply a packet filter to a pod."""
+    """Apply a packet filter in a pod's network namespace."""
     enter = (str(system_program("nsenter")), f"--net={pod.network}")
     await commands.run(*enter, str(system_program("iptables-restore")), feed=rules)
 
 
 @contextmanager
 def inside(pod: Sandbox) -> Iterator[None]:
-    """A socket that is opened in this block belongs to the pod's network, also afterwards."""
+    """Enter the pod's network namespace. A socket that is opened in the block stays in that namespace."""
     with Path("/proc/self/ns/net").open() as home, Path(pod.network).open() as other:
         _enter(other.fileno())
         try:
@@ -109,7 +109,7 @@ def _sends(address: str, port: int) -> bool:
 
 
 async def main() -> dict[str, list[int] | bool]:
-    """What each reaches of another; every pod listens on every port, and `world` is all that has no policy."""
+    """Find which ports each pod reaches on the others. Every pod listens on all ports; `world` has no policy."""
     network = PodNetwork()
     await network.start(nodes=0)
     pods = {name: await network.create() for name in (*MANIFESTS, *NAMESPACES, "world")}

@@ -1,4 +1,4 @@
-"""The steps of a replacement, and of what undoes them, in the order that the tests expect."""
+"""The expected order of the steps of a replacement, and of their compensations."""
 
 from __future__ import annotations
 

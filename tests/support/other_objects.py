@@ -1,4 +1,4 @@
-"""Objects that other people have in the admin cluster, and what the preflight says of them."""
+"""Creates objects of other tenants in the admin cluster, for tests of the preflight."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SLEEPER = {"name": "main", "image": "registry.example/x:1", "command": ["/bin/sh
 
 @asynccontextmanager
 async def there_is(harness: ActivityHarness, resource: str, body: Any, namespace: str) -> AsyncIterator[None]:
-    """An object, until the block ends; it is gone then."""
+    """Create an object for the duration of the block, and ensure that it is gone afterwards."""
     made = await harness.kube.create(resource, body, namespace)
     name = made["metadata"]["name"]
     yield
@@ -48,7 +48,7 @@ def pod_on(node: str, name: str, **spec: Any) -> dict[str, Any]:
 
 @asynccontextmanager
 async def other_etcd(harness: ActivityHarness, namespace: str, *, ready: bool) -> AsyncIterator[None]:
-    """The etcd of another user cluster, on the node of kube-etcd-1."""
+    """Provide the etcd of another user cluster on the node of kube-etcd-1, for the duration of the block."""
     labels = {"app": "kube-etcd"}
     failing = {} if ready else {"readinessProbe": {"exec": {"command": ["false"]}}}
     container = {**SLEEPER, **failing}

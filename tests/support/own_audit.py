@@ -1,4 +1,4 @@
-"""Keeps the workers that tests and benchmarks start out of the audit of whoever runs them."""
+"""Keeps workers that tests and benchmarks start from writing to the audit store of whoever runs them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ AUDIT = "REPLACE_ETCD_AUDIT"
 
 
 def own_audit(directory: Path) -> dict[str, str]:
-    """The setting of a worker that keeps its audit in this directory, or none where audits are switched off."""
+    """Return the setting that puts a worker's audit store in this directory, or disables it if auditing is off."""
     switched_off = os.environ.get(AUDIT) == ""
     return {AUDIT: "" if switched_off else f"sqlite:///{directory / 'audit.db'}"}

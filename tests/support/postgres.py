@@ -1,4 +1,4 @@
-"""A real PostgreSQL for the tests of the store: conda-forge's, else the system's, else that of a Python package."""
+"""Runs a real PostgreSQL for tests of the audit store: conda-forge's, else the system's, else a Python package's."""
 
 import atexit
 import os
@@ -54,7 +54,7 @@ def _of_the_system() -> Path | None:
 
 
 def _readable_by_nobody(prefix: Path) -> Path:
-    """A copy outside root's home, which the user nobody may not enter; it is deleted when the process ends.
+    """Copy PostgreSQL out of root's home, which the user `nobody` cannot enter. The copy is deleted at exit.
 
     The programs contain the path of their data files. Slashes pad the new path to the length of the old one.
     """
@@ -73,9 +73,9 @@ def _readable_by_nobody(prefix: Path) -> Path:
 
 @contextmanager
 def running() -> Iterator[str]:
-    """Start one on a socket of its own, without any port; yields the URL of its owner.
+    """Run a server on a Unix socket only, and yield the URL for the database's owner.
 
-    PostgreSQL refuses to run as root: then it runs as nobody.
+    PostgreSQL refuses to run as root, so under root it runs as `nobody`.
     """
     folder = Path(tempfile.mkdtemp(prefix="pg-"))
     data, user = folder / "data", NOBODY if os.geteuid() == 0 else None
@@ -97,7 +97,7 @@ def running() -> Iterator[str]:
 
 @contextmanager
 def with_password(password: str) -> Iterator[str]:
-    """One on TCP whose owner has this password, of letters and digits; yields the URL that contains it."""
+    """Run a server on TCP whose owner has this alphanumeric password, and yield a URL with the password."""
     with running() as url:
         engine = engine_of(url)
         with engine.begin() as connection:
@@ -110,7 +110,7 @@ def with_password(password: str) -> Iterator[str]:
 
 
 def open_port(url: str, port: int) -> None:
-    """Start it again as its image does once a volume is initialised: on TCP too, which asks for passwords."""
+    """Restart the server on TCP too, with password authentication, as its image does after initialising a volume."""
     folder = Path(url.partition("host=")[2])
     user = NOBODY if os.geteuid() == 0 else None
     rules = folder / "data" / "pg_hba.conf"

@@ -346,7 +346,8 @@ async def running_product(
     `temporal` is a running server to use instead of a new one. With a `database`, a new server survives a restart.
     """
     async with AsyncExitStack() as stack:
-        temporal = temporal or await stack.enter_async_context(running_temporal(directory, database=database))
+        if temporal is None:
+            temporal = await stack.enter_async_context(running_temporal(directory, database=database))
         started = await stack.enter_async_context(backend)
         client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
         yield ProductHarness(started, client, temporal, directory)

@@ -1,4 +1,4 @@
-"""`deploy/kubernetes/rbac.yaml`, read as the rights that it grants, and taken apart rule by rule."""
+"""Reads the rights that `deploy/kubernetes/rbac.yaml` grants, and removes single rights for tests."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def _labels(manifest: Json) -> dict[str, str]:
 
 
 def rights_of(role: Json) -> Iterator[Right]:
-    """Each right of a role by itself."""
+    """Return the individual rights of a role."""
     for rule in role["rules"]:
         for right, _ in _apart(rule, role["metadata"].get("namespace")):
             yield right
 
 
 def without(role: Json, right: Right) -> Json:
-    """The role without one of its rights; each other one is as it was."""
+    """Return a copy of the role without one right."""
     namespace = role["metadata"].get("namespace")
     kept = [rule for whole in role["rules"] for one, rule in _apart(whole, namespace) if one != right]
     return deepcopy(role) | {"rules": kept}

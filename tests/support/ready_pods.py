@@ -1,4 +1,4 @@
-"""An API server with nothing but pods that start as soon as they are created."""
+"""A fake admin cluster that has only pods, which start as soon as they are created."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OF_ROOT = TARGET.model_copy(
 
 
 class Cluster:
-    """Pods that are Ready as soon as they are created, unless they lack their image."""
+    """An admin cluster whose pods are Ready as soon as they are created, unless their image is missing."""
 
     def __init__(self, *, record: bool = True, pulls: bool = True, starts_after: float = 1.0) -> None:
         self.pods: dict[str, Object] = {}

@@ -22,7 +22,7 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 
 def still() -> ScriptedEtcd:
-    """The world of the pins, after the edit of the template."""
+    """Return the objects of the target as they are after the pod template was edited."""
     etcd = ScriptedEtcd()
     template = {"spec": {"containers": [{"name": "kube-etcd", "args": ["existing"]}]}}
     spec = {"updateStrategy": {"type": "OnDelete"}, "template": template}

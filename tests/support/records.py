@@ -1,4 +1,4 @@
-"""A record of a replacement in any phase."""
+"""Builds the record of a replacement in any phase."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs a recorded history through the workflow of today."""
+"""Replays a recorded history against the current workflow code."""
 
 from temporalio.client import WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
@@ -8,6 +8,6 @@ from workflows.replace_etcd_replica import ReplaceEtcdReplica
 
 
 async def replay(history: str) -> None:
-    """Fail where the workflow would do anything else than the history (JSON) says."""
+    """Fail if the workflow issues other commands than those in the history (JSON)."""
     replayer = Replayer(workflows=[ReplaceEtcdReplica], data_converter=pydantic_data_converter)
     await replayer.replay_workflow(WorkflowHistory.from_json("replayed", history))

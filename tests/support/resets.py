@@ -1,4 +1,4 @@
-"""Resets of a run, as `temporal workflow reset` does them: the run ends, and another goes on from an earlier task."""
+"""Resets runs as `temporal workflow reset` does: the run ends, and a new run continues from an earlier task."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from temporalio.api.workflowservice.v1 import ResetWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowHandle
 
 FIRST_TASK = 4
-"""The event with which the first workflow task of any run is completed."""
+"""The id of the event that completes the first workflow task of every run."""
 
 
 async def reset_to(
     client: Client, workflow_id: str, event: int, *, run_id: str = "", why: str = "a test"
 ) -> str:
-    """Reset a run, the newest if none is named, to the task that this event completes; returns the new run's id."""
+    """Reset a run (by default the newest) to the task that this event completes; return the new run's id."""
     request = ResetWorkflowExecutionRequest(
         namespace=client.namespace,
         workflow_execution=WorkflowExecution(workflow_id=workflow_id, run_id=run_id),
@@ -28,7 +28,7 @@ async def reset_to(
 
 
 async def tasks_that_scheduled(handle: WorkflowHandle[Any, Any], activity: str) -> list[int]:
-    """The events of the tasks that have scheduled this activity, in their order."""
+    """Return, in order, the events that complete the workflow tasks that scheduled this activity."""
     events = (await handle.fetch_history()).events
     scheduled = [event.activity_task_scheduled_event_attributes for event in events]
     return [

@@ -1,4 +1,4 @@
-"""`deploy/restore/restore.sh` and the commands beside it, as a person types them."""
+"""Runs `deploy/restore/restore.sh` and the related commands as a person would type them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ IMAGE = "gcr.io/gke-on-prem-release/etcd-util:latest"
 
 
 async def saved_from(product: ProductHarness, survivor: str, directory: Path) -> Path:
-    """What the last member has, by the command of the guide."""
+    """Save the data of the last member with the command from the guide."""
     guide = page("restore").replace("USER_CLUSTER", NAMESPACE).replace("kube-etcd-2", survivor)
     (words,) = re.findall(r"   (kubectl -n \S+ exec .*?) > last\.db", guide, re.DOTALL)
     code, said = await typed(product, directory, "sh", "-c", f"{words} > last.db")
@@ -25,7 +25,7 @@ async def saved_from(product: ProductHarness, survivor: str, directory: Path) ->
 
 
 async def typed(product: ProductHarness, directory: Path, *words: str | Path) -> tuple[int, str]:
-    """Exit code and words of a command, as a person types it."""
+    """Run a command as a person would type it; return its exit code and output."""
     path = f"{control_plane_folder()}:{os.environ['PATH']}"
     process = await asyncio.create_subprocess_exec(
         *words,

@@ -1,7 +1,7 @@
-"""Scripted activities: the choreography is tested with every answer of the cluster written down.
+"""Scripted activities, with which the workflows are tested without a cluster.
 
-One dynamic activity stands for all of them; it answers as the real ones do when all goes well, records the
-orders, and fails where the script says so. What the real activities do is tested against real servers elsewhere.
+One dynamic activity stands in for all activities. It returns what the real ones return on success, records their
+inputs, and fails where the script says so. The real activities are tested with `ActivityHarness`.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ from replace_etcd.models.steps import (
     StepResult,
     UtilityPodReady,
 )
-from tests.support.declared import TELLING
+from tests.support.declared import REPORTING
 
 TARGET = ReplacementTarget(
     user_cluster="user-cluster-1",
@@ -101,11 +101,11 @@ BACKUP = Backup(manifest={"metadata": {"name": "kube-etcd-pdb"}, "spec": {"minAv
 
 
 class Script:
-    """What each activity answers, and what was asked of it."""
+    """The result of each activity, and the calls that were made."""
 
     def __init__(self) -> None:
-        self.queue = uuid.uuid4().hex  # what an earlier test left running asks nobody of a later one
-        self.calls: list[str] = []  # steps only: what is told of them comes beside them
+        self.queue = uuid.uuid4().hex  # so that workflows left by an earlier test do not reach a later one
+        self.calls: list[str] = []  # steps only, without the audit and notification activities
         self.events: list[AuditEvent] = []
         self.deliveries: list[int] = []
         self.notices: list[Notice] = []
@@ -134,11 +134,11 @@ class Script:
         }
 
     def fail(self, name: str, kind: str = "Invalid") -> None:
-        """Let an activity fail for good, once: as a compensation it works."""
+        """Make an activity fail once with a non-retryable error; a later call as a compensation succeeds."""
         self.errors[name] = ApplicationError(f"{name} went wrong", type=kind, non_retryable=True)
 
     def block(self, name: str, *, saying: str = "") -> asyncio.Event:
-        """Let an activity wait until the test sets the event; returns the event that says that it has begun."""
+        """Block an activity until `release`; return an event that is set when the activity has started."""
         self.says[name] = saying
         self.waits[name] = asyncio.Event()
         self.begun[name] = asyncio.Event()
@@ -150,10 +150,10 @@ class Script:
 
     @activity.defn(dynamic=True)
     async def play(self, arguments: Sequence[RawValue]) -> Any:
-        """Every activity."""
+        """Stand in for any activity: record the call, then return the scripted result."""
         name = activity.info().activity_type
         input = activity.payload_converter().from_payload(arguments[0].payload, dict)
-        is_step = name not in TELLING
+        is_step = name not in REPORTING
         if is_step:
             self.calls.append(name)
             self.inputs[name] = input
@@ -171,7 +171,7 @@ class Script:
         return self.answers.get(name, StepResult()).model_copy(update={"attempts": activity.info().attempt})
 
     def _hear(self, name: str, input: dict[str, Any]) -> StepResult:
-        """As the store and the receivers do: a repeat is known as one."""
+        """Receive events as the audit store and the notification receivers do, recognising duplicates."""
         if name in self.out_of_reach:
             raise ApplicationError(f"{name}: nobody answers")
         if name == "send_notification":
@@ -184,7 +184,7 @@ class Script:
         return StepResult()
 
     async def _wait(self, name: str) -> None:
-        """Wait as a real activity does: a cancel reaches it with a heartbeat."""
+        """Wait like a real activity, which learns of a cancellation through its heartbeats."""
         while not self.waits[name].is_set():
             activity.heartbeat(self.says[name])
             try:

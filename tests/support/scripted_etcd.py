@@ -1,6 +1,6 @@
-"""An etcd that answers what a test says: for states that a real one shows only with luck.
+"""A fake etcd with scripted answers, for states that are hard to produce with a real one.
 
-A lagging survivor, a hash that differs, a defragmentation that does not end.
+Examples are a lagging survivor, a hash that differs, and a defragmentation that does not end.
 """
 
 import json
@@ -24,7 +24,7 @@ DENIED = CommandResult("", "Error: etcdserver: permission denied", 1)
 
 
 def certificate(days: float = 30) -> str:
-    """The PEM of a certificate that is valid for so long."""
+    """Return the PEM of a certificate with the given validity period."""
     end = datetime.now(UTC) + timedelta(days=days)
     return (
         trustme.CA()
@@ -36,7 +36,7 @@ def certificate(days: float = 30) -> str:
 
 
 def status_of(member_id: str, applied: int, of: int) -> MemberStatus:
-    """What a member says that has applied so much of what it knows of."""
+    """Return the status of a member with the given applied and committed index."""
     return MemberStatus(
         member_id=member_id,
         cluster_id="c",
@@ -49,11 +49,11 @@ def status_of(member_id: str, applied: int, of: int) -> MemberStatus:
 
 @dataclass
 class ScriptedMember:
-    """One member, and what it answers."""
+    """One member and its scripted answers."""
 
     number: int
     answers: bool = True
-    held: int = 0  # how many more questions wait for its database
+    held: int = 0  # how many more requests block on its database
     lost: int = 0  # how many more of its answers do not arrive
     learner: bool = False
     leader: int = 10
@@ -105,7 +105,7 @@ def _listed(number: int, learner: bool) -> Any:
 
 
 class ScriptedEtcd:
-    """Three members, the second of which has failed; the part of an admin cluster through which they are asked."""
+    """A fake admin cluster with three etcd members, the second of which has failed."""
 
     def __init__(self) -> None:
         self.members = [ScriptedMember(0), ScriptedMember(1, answers=False), ScriptedMember(2)]
@@ -155,7 +155,7 @@ class ScriptedEtcd:
         return datetime.now(UTC)
 
     def tools(self, **settings: Any) -> Toolbox:
-        """What the activities are given."""
+        """Return a toolbox for activities that uses this fake as its admin cluster."""
         identity = TemporalIdentity("temporal-1", "default")
         return Toolbox(cast(AdminCluster, self), Settings(**settings), identity, _NoRuns())
 

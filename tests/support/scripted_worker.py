@@ -1,4 +1,4 @@
-"""A Temporal server that skips time, with a worker whose activities follow a script."""
+"""`ScriptedWorker`: the real workflows on a time-skipping Temporal server, with scripted activities and no cluster."""
 
 import uuid
 from collections.abc import AsyncIterator
@@ -30,7 +30,7 @@ from workflows.survey_etcd import SurveyEtcd
 
 
 class ScriptedWorker:
-    """A server, a worker that plays the script, and a way to start replacements."""
+    """Starts replacements and the janitor on a worker whose activities follow a `Script`."""
 
     def __init__(self, client: Client, script: Script) -> None:
         self.client = client
@@ -38,7 +38,7 @@ class ScriptedWorker:
         self.queue = script.queue
 
     async def start(self, submitted: Any = None, **fields: Any) -> WorkflowHandle[Any, ReplacementResult]:
-        """Start a replacement as any tool does: by its type's name, with plain JSON."""
+        """Start a replacement as any Temporal client can: by workflow type name, with plain JSON."""
         given = {"user_cluster": "user-cluster-1", "failed_replica": "kube-etcd-1", **fields}
         return await self.client.start_workflow(
             "ReplaceEtcdReplica",
@@ -59,13 +59,13 @@ class ScriptedWorker:
         )
 
     async def run(self, submitted: Any = None, **fields: Any) -> ReplacementResult:
-        """Start one and wait for its result."""
+        """Start a replacement and wait for its result."""
         return await (await self.start(submitted, **fields)).result()
 
     async def failure(
         self, handle: WorkflowHandle[Any, ReplacementResult]
     ) -> tuple[ApplicationError, ReplacementResult]:
-        """The error that a replacement ends with, and the result that it carries."""
+        """Wait for a replacement to fail; return the error and the result in its details."""
         with pytest.raises(WorkflowFailureError) as caught:
             await handle.result()
         error = caught.value.cause
@@ -81,7 +81,7 @@ def script() -> Script:
 
 @asynccontextmanager
 async def playing(client: Client, script: Script, **options: Any) -> AsyncIterator[ScriptedWorker]:
-    """A worker that plays the script, with these options beside its own; and one for the steps that wait for others."""
+    """Run a worker with scripted activities and these extra options, and a second one for the steps that wait."""
     common: dict[str, Any] = {
         "activities": [script.play],
         "max_heartbeat_throttle_interval": timedelta(milliseconds=100),
@@ -108,9 +108,9 @@ async def playing(client: Client, script: Script, **options: Any) -> AsyncIterat
 
 @asynccontextmanager
 async def scripted_worker(script: Script) -> AsyncIterator[ScriptedWorker]:
-    """Time is skipped while nothing but timers is waited for.
+    """Start a test server, which skips time while only timers are pending, and a scripted worker.
 
-    Without the sandbox, a third faster: what it forbids is asked where histories replay, and wherever `worker.py` runs.
+    The workflow sandbox is off, which is a third faster. The replay tests and all tests that run `worker.py` use it.
     """
     async with await WorkflowEnvironment.start_time_skipping(
         data_converter=pydantic_data_converter,

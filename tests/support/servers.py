@@ -14,7 +14,7 @@ ANOTHER_NAMESPACE = "another"
 
 @contextmanager
 def running(directory: Path, namespaces: Sequence[str] = ()) -> Iterator[TemporalServer]:
-    """A server with `default` and these namespaces, of which each takes its share of the processor even when idle."""
+    """Run a server with the namespace `default` and these others. Each namespace uses CPU time even when idle."""
     with asyncio.Runner() as runner:
         context = running_temporal(directory, namespaces=namespaces)
         started = runner.run(context.__aenter__())
@@ -26,6 +26,6 @@ def running(directory: Path, namespaces: Sequence[str] = ()) -> Iterator[Tempora
 
 @pytest.fixture(scope="session")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TemporalServer]:
-    """One for each process of pytest: an idle one takes as much of the processor as many a test."""
+    """One server for each pytest process, because an idle server uses as much CPU time as many tests do."""
     with running(tmp_path_factory.mktemp("temporal"), [ANOTHER_NAMESPACE]) as started:
         yield started

@@ -1,4 +1,4 @@
-"""A SOCKS5 server on loopback, as `ssh -D` is one: it leads names that only it knows to ports of this machine."""
+"""A SOCKS5 server on loopback, like `ssh -D`, that maps host names known only to it to local ports."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NO_LOGIN, LOGIN = b"\x00", b"\x02"
 
 
 class SocksServer:
-    """Notes what it was asked for; with a login, it asks for one."""
+    """Records the requested destinations. If it has a login, it requires clients to authenticate."""
 
     def __init__(self, ports: Mapping[str, int], login: tuple[str, str] | None = None) -> None:
         self.asked: list[str] = []
@@ -37,7 +37,7 @@ class SocksServer:
         writer.close()
 
     async def _knows(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-        """RFC 1928, and RFC 1929 for a name with a password."""
+        """Authenticate the client by RFC 1928, and by RFC 1929 for a username and password."""
         _, number = await reader.readexactly(2)
         await reader.readexactly(number)
         writer.write(b"\x05" + (LOGIN if self._login else NO_LOGIN))

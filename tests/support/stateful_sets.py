@@ -1,4 +1,4 @@
-"""Short StatefulSets, each with what one product's has and no other's."""
+"""Minimal StatefulSets, each with the features that distinguish one product's etcd from the others."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ def stateful_set(name: str = "kube-etcd", *, owner: str = "", **container: Any) 
 
 
 def labelled(made: Object, **labels: str) -> Object:
-    """The same with further labels."""
+    """Return the StatefulSet with additional labels."""
     changed = copy.deepcopy(made)
     changed["metadata"]["labels"] |= labels
     return changed
 
 
 def prepared_by(made: Object, init_container: str) -> Object:
-    """The same with an init container."""
+    """Return the StatefulSet with an init container."""
     prepared = copy.deepcopy(made)
     prepared["spec"]["template"]["spec"]["initContainers"] = [{"name": init_container, "image": "init"}]
     return prepared

@@ -1,4 +1,4 @@
-"""The record in the admin cluster, and what tests change in it behind a step's back."""
+"""Reads the record and the node of an `ActivityHarness`, and changes them between steps."""
 
 from __future__ import annotations
 
@@ -27,6 +27,6 @@ async def is_cordoned(harness: ActivityHarness) -> bool:
 
 
 async def give_to(harness: ActivityHarness, other: str) -> None:
-    """Another user cluster's replacement has the node."""
+    """Mark the node as locked by the replacement of another user cluster."""
     change = [{"op": "add", "path": "/metadata/annotations", "value": {EXCLUSIVE: other}}]
     await harness.cluster.patch(NODE, harness.target.node, None, change)

@@ -1,4 +1,4 @@
-"""The command line as a process, a real Temporal server, and the real workflow with scripted activities."""
+"""Runs the CLI as a process against a real Temporal server and the real workflow, with scripted activities."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ WITHIN = 60.0
 
 @dataclass(frozen=True)
 class Answer:
-    """What a command said, and its exit code."""
+    """The output and the exit code of a command."""
 
     code: int
     out: str
@@ -42,7 +42,7 @@ class Answer:
 
 
 class Terminal:
-    """Types commands; none of the caller's TEMPORAL_* reaches them."""
+    """Runs CLI commands, without the TEMPORAL_* variables of whoever runs the tests."""
 
     def __init__(self, address: str, queue: str) -> None:
         foreign = [name for name in os.environ if name.startswith("TEMPORAL_")]
@@ -62,7 +62,7 @@ class Terminal:
         )
 
     async def end(self, process: asyncio.subprocess.Process) -> Answer:
-        """Wait for its end."""
+        """Wait until the command exits."""
         async with asyncio.timeout(WITHIN):
             out, err = await process.communicate()
         return Answer(process.returncode or 0, out.decode(), err.decode())
@@ -74,13 +74,13 @@ class Terminal:
 
 @pytest.fixture
 def user_cluster() -> str:
-    """A user cluster of the test's own: the server is shared, and the id keeps a second replacement out."""
+    """A unique user cluster name, because tests share the server and a workflow id admits one replacement at a time."""
     return f"user-cluster-{uuid.uuid4().hex[:8]}"
 
 
 @pytest.fixture
 async def client(server: TemporalServer) -> Client:
-    """A client of it, with the search attributes registered as a worker does."""
+    """A client of the shared server, with the search attributes registered as a worker registers them."""
     connected = await Client.connect(server.address, data_converter=pydantic_data_converter)
     await register_search_attributes(connected)
     return connected
@@ -88,25 +88,25 @@ async def client(server: TemporalServer) -> Client:
 
 @pytest.fixture
 def terminal(server: TemporalServer, script: Script) -> Terminal:
-    """A shell of somebody who knows the server's address."""
+    """A `Terminal` that has the address of the shared server."""
     return Terminal(server.address, script.queue)
 
 
 @pytest.fixture
 def script() -> Script:
-    """What the activities answer."""
+    """The scripted results of the activities."""
     return Script()
 
 
 @asynccontextmanager
 async def working(client: Client, script: Script, **options: Any) -> AsyncIterator[None]:
-    """A worker while the block runs, with these options beside its own."""
+    """Run a worker during the block, with these extra options."""
     async with playing(client, script, workflow_runner=UnsandboxedWorkflowRunner(), **options):
         yield
 
 
 async def until_it_said_something(run: replacements.Handle) -> None:
-    """Until there is something to say of the step that runs."""
+    """Wait until the running step has reported progress."""
     async with asyncio.timeout(WITHIN):
         while True:
             _, attempt = await replacements.progress_and_attempt(run)
@@ -117,7 +117,7 @@ async def until_it_said_something(run: replacements.Handle) -> None:
 
 @asynccontextmanager
 async def an_older_worker(client: Client, queue: str) -> AsyncIterator[None]:
-    """One that polls the first of the two queues only."""
+    """Run a worker that, like an earlier release, polls only the first of the two task queues."""
     async with Worker(
         client, task_queue=queue, workflows=[DiagnoseWorker], workflow_runner=UnsandboxedWorkflowRunner()
     ):

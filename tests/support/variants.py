@@ -1,7 +1,7 @@
-"""The table of replacements: each fault, each replica, both policies, both ways with the budget, both control planes.
+"""The table of end-to-end replacements: by fault, replica, pod management policy, PDB mode and control plane.
 
-`EVERY_RUN` is what it says. CI has every value and every shape at least once. `make test-full` has every pair of
-values, and every row, which takes hours (tests/unit/repository/test_variants.py).
+`make test` runs `EVERY_RUN`. CI covers every value and every shape at least once. `make test-full` covers every pair
+of values and every row, which takes hours (tests/unit/repository/test_variants.py).
 """
 
 import itertools
@@ -19,7 +19,7 @@ REPLICAS = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 POLICIES = ("OrderedReady", "Parallel")
 BUDGETS = ("delete", "keep")
 CONTROL_PLANES = ("simulated", "real")
-# What goes together into one user cluster (lab/fixture/shapes.py).
+# Shapes that can be combined in one user cluster (lab/fixture/shapes.py).
 MANY_SHAPES = (
     *("container-named-otherwise", "sidecars", "flag-in-shell-string", "data-elsewhere", "hostnames"),
     *("members-named-otherwise", "peer-urls-with-domain", "several-secrets", "soft-anti-affinity"),
@@ -32,7 +32,7 @@ IN_ENVIRONMENT = ("flag-in-environment", "log-elsewhere")
 
 @dataclass(frozen=True)
 class Variant:
-    """One replacement: what fails in what kind of lab, and how it is asked for."""
+    """One replacement: the lab, the failure and the request."""
 
     kubernetes: str
     replica: str
@@ -44,24 +44,24 @@ class Variant:
 
     @property
     def key(self) -> tuple[str, ...]:
-        """Where it is in the table."""
+        """The variant's position in the table."""
         return (self.kubernetes, self.replica, self.fault, self.policy, self.budget)
 
     @property
     def lab(self) -> LabOptions:
-        """The lab that it needs."""
+        """The options of the variant's lab."""
         return LabOptions.model_validate(
             {"kubernetes": self.kubernetes, "pod_management": self.policy, "shapes": self.shapes}
         )
 
     @property
     def request(self) -> dict[str, Any]:
-        """The fields of the request beside the user cluster."""
+        """The fields of the request, except the user cluster."""
         return {"pod_disruption_budget": self.budget, **self.wishes}
 
 
 EVERY_RUN = (Variant("real", "kube-etcd-1", "wipe", "Parallel", "delete", IN_COMMAND),)
-"""What `make test` has time for, beside the fault matrix, which has both policies."""
+"""The rows that `make test` runs. The fault matrix covers both pod management policies."""
 FALLBACK = tuple(replace(variant, kubernetes="simulated") for variant in EVERY_RUN)
 """The same rows for a machine without a real control plane."""
 IN_CI = (
@@ -88,7 +88,7 @@ ALL = tuple(
 
 
 def parameters() -> list[Any]:
-    """Each with what it needs: a real control plane, and time."""
+    """Return all variants as test parameters, each marked with its needs: a real control plane, and time."""
     known = {variant.key for variant in PAIRWISE}
     others = [variant for variant in ALL if variant.key not in known]
     return [_parameter(variant) for variant in (*PAIRWISE, *others)]

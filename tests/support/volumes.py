@@ -20,7 +20,10 @@ MEMBER = "mkdir -p member/snap member/wal && echo old >member/snap/db && echo ol
 
 
 class Volume:
-    """A file system at the path at which our Pods mount the claim. It is also the `cluster` that executes commands."""
+    """A file system at the path where the utility Pod mounts the claim.
+
+    It also stands in for the admin cluster's exec.
+    """
 
     def __init__(self, holder: int, folder: Path, path: str) -> None:
         self._enter = ["nsenter", f"--target={holder}", "--mount"]
@@ -58,7 +61,7 @@ class Volume:
         return self.run(command)
 
     def wipe(self, target: ReplacementTarget, attempt: str = "t") -> CommandResult:
-        """Wipe with the inode that a trial has found, as the steps do."""
+        """Run the wipe with the inode that its dry run found, as the activities do."""
         inode = self.run(wipe_command(target, Mode.TRY, uid="uid", run="run", token=attempt)).stdout.strip()
         return self.run(wipe_command(target, Mode.WIPE, uid="uid", run="run", token=attempt, inode=inode))
 

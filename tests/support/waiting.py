@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 WITHOUT_A_QUORUM = 60.0
-"""No machine is so slow that writes stop for so many seconds while a quorum serves."""
+"""Even on the slowest machine, writes pause for fewer seconds than this while there is a quorum."""
 
 
 async def until(holds: Callable[[], Awaitable[bool]], within: float = 60) -> None:
-    """Look again until it holds; a TimeoutError says that it never did."""
+    """Poll until the condition is true; raise TimeoutError after `within` seconds."""
     async with asyncio.timeout(within):
         while True:
             if await holds():

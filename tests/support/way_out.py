@@ -1,7 +1,8 @@
-"""Carries out a way out as a person would paste it, and keeps account of which ways out a test carries out.
+"""Runs the commands of a remedy (`WayOut`) as a person would paste them, and marks which tests do so.
 
-A way out is named by the function that builds it: "preflight.stateful_set.rollout._way_back". Each one with commands needs a `Row`
-(tests/e2e/test_ways_out.py), or `@carries_out(...)` on a test or a situation; tests/unit/repository/test_ways_out.py checks that.
+A remedy is named by the module and function that build it, without `replace_etcd.`. Each remedy with commands needs a
+`Row` (tests/e2e/test_ways_out.py), or `@carries_out(...)` on a test or a situation.
+tests/unit/repository/test_ways_out.py checks that.
 """
 
 import asyncio
@@ -18,20 +19,20 @@ WITHIN = 240.0
 
 
 def carries_out(*ways_out):
-    """Declare that a test pastes the commands of these ways out while a member is down, and gets further."""
+    """Declare that a test runs the commands of these remedies while a member is down, and that they help."""
     assert ways_out
     return lambda test: test
 
 
 def check_of(plan, name):
-    """One check, whatever its verdict."""
+    """Return the named check of a plan, whatever its verdict."""
     found = [check for check in plan.checks if check.name == name]
     assert len(found) == 1, f"{name}: {plan.refusals}"
     return found[0]
 
 
 def command_lines(text):
-    """The commands in the reason of a hold, in `left`, or in what the command line has printed."""
+    """Return the commands in the reason of a hold, in `left`, or in the output of the CLI."""
     lines = [line for row in text.splitlines() for line in lines_of(row.strip())]
     return [line for line in lines if is_command(line)]
 
@@ -42,7 +43,10 @@ def commands_in(text):
 
 
 async def paste(commands, kubeconfig: Path, home: Path, **environment):
-    """Run each command in a shell; `KubectlError` with what it said if one fails. `KUBE_EDITOR` stands for a person."""
+    """Run each command in a shell; raise `KubectlError` with the output if one fails.
+
+    `KUBE_EDITOR` does a person's edit.
+    """
     assert commands, "the way out has no commands"
     folders = [control_plane_folder(), Path(sys.executable).parent, os.environ["PATH"]]
     own = {"HOME": str(home), "KUBECONFIG": str(kubeconfig), "PATH": os.pathsep.join(map(str, folders))}
@@ -60,5 +64,5 @@ async def paste(commands, kubeconfig: Path, home: Path, **environment):
 
 
 async def carry_out(plan, name, kubeconfig: Path, home: Path, **environment):
-    """Paste the commands of one check."""
+    """Run the commands of one check's remedy."""
     await paste(check_of(plan, name).commands, kubeconfig, home, **environment)

@@ -1,8 +1,8 @@
-"""Plays rows of ways out in turn on one lab that has a member down, a writer and the judge.
+"""Tests remedies from a table, row by row, on one lab with a failed member, a writer and the judge.
 
-A row produces a situation. The commands of the check that it names are pasted, and that check must be satisfied then.
-The StatefulSet has `RollingUpdate` with a partition above all pods: a row can edit the template without a restart, and
-a way out that edits it without `OnDelete` is found all the same.
+A row produces a situation and names a check. The commands of that check's remedy are run, and the check must then
+pass. The StatefulSet has `RollingUpdate` with a partition above all pods. So a row can edit the template without a
+restart, and a remedy that edits the template without `OnDelete` is still detected.
 """
 
 import inspect
@@ -27,17 +27,17 @@ HELD_BACK = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
 
 @dataclass(frozen=True)
 class Row:
-    """One situation, and the way out that the plan gives for it."""
+    """One situation, and the remedy that the plan gives for it."""
 
     way_out: str
-    """The function that builds it, as in `tests.support.way_out`."""
+    """The function that builds the remedy, named as in `tests.support.way_out`."""
     check: str
     produce: Callable[["RowContext"], Awaitable[None]]
-    """Template and strategy are restored after the row; anything else by `context.undo`."""
+    """The template and the strategy are restored after the row; other changes need `context.undo`."""
     editor: str = ""
-    """A script of sed that does what the sentence asks of the person in `kubectl edit`."""
+    """A sed script that makes the edit that the remedy asks for in `kubectl edit`."""
     repair: Callable[["RowContext"], Awaitable[None]] | None = None
-    """What else the sentence asks for, before the commands."""
+    """Any other action that the remedy's text asks for; it runs before the commands."""
     only_reads: bool = False
     """Whether the commands only show something, so that the plan stays the same."""
     begins_whole: bool = False
@@ -56,7 +56,7 @@ class RowContext:
         self._is_damaged = False
 
     async def damage(self):
-        """Damage the member, unless a row has done so."""
+        """Damage the member, unless an earlier row has done so."""
         if not self._is_damaged:
             await self.lab.destroy(self.failed, "corrupt-wal")
         self._is_damaged = True
@@ -65,7 +65,7 @@ class RowContext:
         return await self.kube.get("statefulsets", "kube-etcd", NAMESPACE)
 
     async def patch(self, change):
-        """A JSON patch or a strategic merge patch of the StatefulSet."""
+        """Apply a JSON patch (a list) or a strategic merge patch to the StatefulSet."""
         kind = None if isinstance(change, list) else STRATEGIC
         await self.kube.patch("statefulsets", "kube-etcd", change, NAMESPACE, content_type=kind)
 
@@ -81,7 +81,7 @@ class RowContext:
         return (await self.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
 
     async def create(self, resource, body, namespace=NAMESPACE):
-        """An object that is gone after the row, if the way out has not deleted it."""
+        """Create an object that is deleted after the row, unless the remedy has deleted it."""
 
         async def delete():
             try:
@@ -94,7 +94,7 @@ class RowContext:
         self.undo.push_async_callback(delete)
 
     async def settled(self):
-        """Wait until the controller has seen the StatefulSet."""
+        """Wait until the controller has observed the current generation of the StatefulSet."""
 
         async def observed():
             found = await self.stateful_set()
@@ -103,7 +103,7 @@ class RowContext:
         await until(observed)
 
     async def pod_has_crashed(self, name):
-        """Wait until a member has a pod again, in which etcd has ended."""
+        """Wait until the replica has a pod again, and etcd has crashed in that pod."""
 
         async def crashed():
             pod = await self.kube.find("pods", name, NAMESPACE)
@@ -123,7 +123,7 @@ class RowContext:
         await self.set_strategy(HELD_BACK)
 
     def without_rights_on(self, resource):
-        """Let the preflight find that the worker has no right on a resource, until the row ends."""
+        """Make the preflight find that the worker has no rights on a resource, until the row ends."""
         permitted = self.harness.cluster.permitted
 
         async def limited(verb, group, plural, *others, **named):
@@ -134,7 +134,7 @@ class RowContext:
 
 @asynccontextmanager
 async def judged_context(options, failed, home):
-    """A bench under a writer; at its end no survivor has restarted, and no write is lost."""
+    """Start a lab with a writer. At the end, assert that no survivor was restarted and no write was lost."""
     async with activities_in_lab(options) as harness:
         context = RowContext(harness, failed, home)
         await context.set_strategy(HELD_BACK)
@@ -145,7 +145,7 @@ async def judged_context(options, failed, home):
 
 
 async def run_rows(context, rows):
-    """Play the rows in turn; an error names its row."""
+    """Run the rows in turn; an error names its row."""
     for row in rows:
         template = (await context.stateful_set())["spec"]["template"]
         try:
@@ -190,7 +190,7 @@ async def _inputs_of_pods(context):
 
 
 async def _plan(context, row):
-    """The plan, and each way out that was built for it, as its function and its commands."""
+    """Return the plan, and the function and commands of each remedy that was built for it."""
     await context.settled()
     built, construct = [], WayOut.__init__
 

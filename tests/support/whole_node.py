@@ -1,4 +1,4 @@
-"""Failed replicas of several user clusters, and a worker that replaces them by a script."""
+"""Scripts failed replicas in several user clusters, and runs a worker that replaces them."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def etcd(name: str, replacement: Replacement = Replacement.POSSIBLE, why: str = 
 
 
 def has_failed(script: Script, *names: str) -> None:
-    """Let the survey find these, and no replacement that is running already."""
+    """Script the survey to find these etcd clusters, and no running replacement."""
     script.answers["survey_etcd"] = SurveyResult(etcds=[etcd(name) for name in names], seen=9)
     script.answers["find_running_replacements"] = RunningReplacements()
 
 
 @asynccontextmanager
 async def replacing(client: Client, script: Script, queue: str) -> AsyncIterator[None]:
-    """A worker whose steps follow the script; those that ask Temporal about other runs are real."""
+    """Run a worker with scripted steps; only the activities that ask Temporal about other runs are real."""
     runs = ReplacementRunActivities(client)
     async with (
         Worker(

@@ -1,4 +1,4 @@
-"""A worker with the account of deploy/kubernetes/rbac.yaml and no more rights."""
+"""Runs the product with the service account of deploy/kubernetes/rbac.yaml and no other rights."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ Json = dict[str, Any]
 
 
 class Identity:
-    """The worker's service account in a lab, and what the API server has noted of it."""
+    """The worker's service account in a lab, and its requests in the API server's audit log."""
 
     def __init__(self, lab: LabClient, directory: Path, admin: KubeClient) -> None:
         self.lab = lab
@@ -40,7 +40,7 @@ class Identity:
         self._directory = directory
 
     async def grant(self, *, whole_node: bool) -> None:
-        """Apply the file as its first lines say, and write a kubeconfig with a token for the account."""
+        """Apply the RBAC file as its header describes, and write a kubeconfig with a token for the account."""
         kubectl = Kubectl(self.lab.kubeconfig, "", self._directory)
         await kubectl("apply", "-f", str(FILE), *(() if whole_node else ("-l", ONLY_REPLICA)))
         token = await kubectl("create", "token", ACCOUNT, "--namespace", ACCOUNT)
@@ -49,7 +49,7 @@ class Identity:
         self.kubeconfig.write_text(yaml.safe_dump(config))
 
     async def plan(self, **fields: Any) -> Plan:
-        """What a preflight under this identity says."""
+        """Run the preflight as this account."""
         cluster = await connect(str(self.kubeconfig), None)
         try:
             return await ActivityHarness(cluster).plan(**fields)
@@ -57,7 +57,7 @@ class Identity:
             await cluster.close()
 
     async def allowed(self, right: Right) -> bool:
-        """What the authorizer says of one right, once it has heard of the newest rules."""
+        """Ask the API server whether the account has a right. A changed role takes effect after a delay."""
         cluster = await connect(str(self.kubeconfig), None)
         try:
             what = (right.verb, right.group, right.resource, right.namespace)
@@ -66,23 +66,23 @@ class Identity:
             await cluster.close()
 
     async def write(self, role: Json) -> None:
-        """Put a role in the place of the one of its name."""
+        """Replace the role of the same name."""
         resource, metadata = f"{role['kind'].lower()}s", role["metadata"]
         await self.admin.replace(resource, role, metadata.get("namespace", ""))
 
     def entries(self) -> list[Json]:
-        """Every request of this identity, as the API server saw it."""
+        """Return the audit log entries of this account's requests."""
         written, _, _ = self.audit_log.read_text().rpartition("\n")  # the last line may still be written
         entries = [json.loads(line) for line in written.splitlines()]
         return [entry for entry in entries if entry["user"]["username"] == USER and "objectRef" in entry]
 
     def refused(self) -> set[str]:
-        """What was forbidden."""
+        """Return the requests that were forbidden."""
         forbidden = [e for e in self.entries() if e.get("responseStatus", {}).get("code") == 403]
         return {f"{e['verb']} {e['requestURI']}" for e in forbidden}
 
     def unused(self, granted: Iterable[Right]) -> set[Right]:
-        """The rights that no request has needed; one in a namespace is needed before one for all of them."""
+        """Return the rights that no request has used. A namespaced right counts as used before a cluster-wide one."""
         left = set(granted)
         for entry in self.entries():
             matching = [right for right in left if _covers(right, entry["verb"], entry["objectRef"])]
@@ -105,7 +105,7 @@ def _covers(right: Right, verb: str, wanted: Json) -> bool:
 async def identity(
     kubernetes: str, directory: Path, *, whole_node: bool, **options: Any
 ) -> AsyncIterator[Identity]:
-    """A lab with the account, its rights and its token."""
+    """Start a lab, and create the account with its rights and its token."""
     own = {"kubernetes": kubernetes, "audit_log": directory / "audit.log"}
     chosen = LabOptions.model_validate(own | options)
     async with running_lab(chosen) as lab, KubeClient.from_kubeconfig(lab.kubeconfig) as admin:
@@ -116,7 +116,7 @@ async def identity(
 
 @asynccontextmanager
 async def product_with_account(who: Identity, directory: Path) -> AsyncIterator[ProductHarness]:
-    """A worker of this identity, which keeps snapshots, and whose janitor looks only where the settings say."""
+    """Start Temporal and a worker with this account, which keeps snapshots and whose janitor reads one namespace."""
     snapshots = directory / "snapshots"
     snapshots.mkdir()
     environment = {

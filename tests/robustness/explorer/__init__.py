@@ -1,1 +1,1 @@
-"""The explorer: seeded random schedules of faults against a whole scene, judged by what no fault excuses."""
+"""The explorer: seeded random schedules of faults against the whole product, judged by what no fault excuses."""

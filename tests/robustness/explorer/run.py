@@ -29,9 +29,9 @@ from tests.robustness.explorer.actors import actors
 from tests.robustness.explorer.conclusion import AWAY, Conclusion, NoEnd, until_nothing_runs
 from tests.robustness.explorer.story import RunStory, removals
 from tests.robustness.standstill import while_it_comes_on
-from tests.support.faults.judge import Look, Story
+from tests.support.faults.judge import ClusterState, Story
 from tests.support.faults.model import Open, running_models
-from tests.support.faults.observations import Watcher, ended_orders, look, sightings
+from tests.support.faults.observations import Watcher, ended_steps, look, sightings
 from tests.support.faults.run_context import RunContext, run_in_lab
 from tests.support.faults.schedule import CRASHES, SHARED, Fault, Moment, Schedule, schedule_of
 from tests.support.faults.user_cluster import FAILED
@@ -118,7 +118,12 @@ async def _one(context: RunContext, story: RunStory, moment: Moment, fault: Faul
 
 
 async def _judge(
-    context: RunContext, story: RunStory, watcher: Watcher, before: Look, pinned: str, keeps_budget: bool
+    context: RunContext,
+    story: RunStory,
+    watcher: Watcher,
+    before: ClusterState,
+    pinned: str,
+    keeps_budget: bool,
 ) -> list[str]:
     """What is to come back may take a moment; what must never have happened is found all the same."""
     findings = [""]
@@ -137,7 +142,7 @@ async def _judge(
             read={name: frozenset(keys) for name, keys in evidence.read.items()},
         )
         try:
-            watcher.observations.ended = await ended_orders(
+            watcher.observations.ended = await ended_steps(
                 context.client, context.place.namespace, watcher.observations.entries
             )
         except RPCError as error:  # a busy development server forgets its namespace for some seconds

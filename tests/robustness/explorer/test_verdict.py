@@ -9,7 +9,7 @@ import pytest
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
 from tests.robustness.explorer.story import RunStory, removals
-from tests.support.faults.judge import ON_DELETE, Listed, Look, Pod, Story
+from tests.support.faults.judge import ON_DELETE, ClusterState, Listed, Pod, Story
 from tests.support.faults.observations import Entry, Observations, Sample
 from tests.support.faults.schedule import Fault, schedule_of
 from tests.support.faults.verdict import Excuses, ending, verdict
@@ -20,7 +20,7 @@ REMOVED = (OLD[0], OLD[2])
 LEARNER = (OLD[0], Listed("b1", NAMES[1], learner=True), OLD[2])
 NEW = (OLD[0], Listed("b1", NAMES[1]), OLD[2])
 ROLLING = {"type": "RollingUpdate"}
-BEFORE = Look(
+BEFORE = ClusterState(
     budget={"minAvailable": 2},
     flag="new",
     strategy=ROLLING,
@@ -155,13 +155,3 @@ def test_an_excuse_is_only_what_was_done() -> None:
     assert story.excuses() == Excuses(killed=frozenset({NAMES[0]}), budget_deleted=True)
     story.became(deletion, "not there")
     assert story.excuses() == Excuses(killed=frozenset({NAMES[0]}))
-
-
-def test_a_story_says_how_to_understand_it() -> None:
-    story = RunStory(schedule_of(7), "3.5.35", lambda: 1.5)
-    story.tell("started")
-    story.findings.append("a survivor was restarted")
-    assert "seed    7 FAILED" in story.line()
-    assert "seed 7: " in story.text()
-    assert "1.5 s  started" in story.text()
-    assert "- a survivor was restarted" in story.text()

@@ -27,7 +27,7 @@ from lab.pki import AdminPki, EtcdPki
 from tests.support.backends import Backend, proxy_kubeconfig
 from tests.support.faults import user_cluster
 from tests.support.faults.cluster_pool import FailedCluster
-from tests.support.faults.judge import Look
+from tests.support.faults.judge import ClusterState
 from tests.support.faults.membership import Directory, Member
 from tests.support.faults.nodes import C, Cluster, Disks, Nodes, all_ready
 from tests.support.faults.proxy import Call, Proxy
@@ -62,7 +62,7 @@ class FailedModelCluster:
     def sightings(self) -> Sequence[Sighting]:
         return [*self._known, *self._cluster.sightings[self._sightings :]]
 
-    async def look(self) -> Look:
+    async def look(self) -> ClusterState:
         members = await self._cluster.members()
         return await user_cluster.look(
             self._client, self.namespace, self._node, members, list(self._cluster.disks)

@@ -27,7 +27,7 @@ FAILED = "kube-etcd-1"
 WITHIN = 240.0
 POLL = 0.25
 CONTAINER = "/spec/template/spec/containers/0"
-"""etcd's container in a JSON patch for the StatefulSet."""
+"""The path of etcd's container in a JSON patch for the StatefulSet."""
 
 
 def etcd_of(series=""):
@@ -42,12 +42,12 @@ def setting(path, value):
 
 
 def probe(path):
-    """The operation that lets the readiness probe ask another path: `/health` needs the quorum."""
+    """Return the patch operation that sets the path of the readiness probe; `/health` needs the quorum."""
     return setting(f"{CONTAINER}/readinessProbe/httpGet/path", path)
 
 
 async def eventually(read, what):
-    """Call `read` until it returns something true, and return that; a kubectl that fails counts as not yet."""
+    """Poll `read` until it returns a true value, and return that value. A failed kubectl command is retried."""
     last = None
     with suppress(TimeoutError):
         async with asyncio.timeout(WITHIN):
@@ -188,7 +188,7 @@ class RealNodesBackend(LabBackend):
             await self.until_waiting("CrashLoopBackOff", member)
 
     async def cut_off_from_peers(self, member=FAILED):
-        """Let a member reach no other member; the kubelet and the clients still reach it."""
+        """Cut a member off from the other members; the kubelet and the clients still reach it."""
         for peer in self.shape.replicas(self.options.members):
             if peer != member:
                 await self.lab.set_partition(member, peer, cut=True)

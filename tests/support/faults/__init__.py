@@ -1,1 +1,1 @@
-"""What the fault matrix, the explorer and the benchmarks run on, and their judge."""
+"""Fault injection, the model of etcd and the judge, for the fault matrix, the explorer and the benchmarks."""

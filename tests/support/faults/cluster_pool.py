@@ -11,7 +11,7 @@ from temporalio.common import WorkflowIDConflictPolicy
 from lab.judge import Sighting
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
-from tests.support.faults.judge import Look
+from tests.support.faults.judge import ClusterState
 
 
 class FailedCluster(Protocol):
@@ -19,7 +19,7 @@ class FailedCluster(Protocol):
 
     @property
     def namespace(self) -> str:
-        """Where it is."""
+        """The namespace of the user cluster."""
 
     @property
     def removed(self) -> Sequence[str]:
@@ -27,22 +27,22 @@ class FailedCluster(Protocol):
 
     @property
     def sightings(self) -> Sequence[Sighting]:
-        """The pods as they came and went."""
+        """The observed states of the pods over time."""
 
-    async def look(self) -> Look:
-        """Everything that a replacement touches, as it is now."""
+    async def look(self) -> ClusterState:
+        """Read the current state of everything that a replacement touches."""
 
     async def writes(self) -> tuple[frozenset[str], dict[str, frozenset[str]]]:
-        """What was acknowledged, and what each member has that answers, asked of it alone."""
+        """Return the acknowledged keys, and the keys that each responding member has locally."""
 
     async def takes_writes(self) -> bool:
-        """Whether a write that comes now is acknowledged."""
+        """Whether a new write is acknowledged."""
 
     async def keep_from_rejoining(self) -> None:
-        """Let the failed replica never join again."""
+        """Prevent the failed replica from rejoining."""
 
     async def let_rejoin(self) -> None:
-        """Let it join, if it was kept from it."""
+        """Undo `keep_from_rejoining`, if it was called."""
 
 
 class ClusterPool(Protocol):
@@ -51,19 +51,19 @@ class ClusterPool(Protocol):
     async def failed_cluster(
         self, pod_management: str, *, alarm: bool = False, dead: bool = False, lost_disk: bool = False
     ) -> FailedCluster:
-        """A user cluster with a failed member: with an alarm, on a dead node, and with its disk lost, if wished."""
+        """Return a user cluster with a failed member; optionally with an alarm, a dead node or a lost disk."""
 
     def give_back(self, cluster: FailedCluster, pod_management: str) -> None:
-        """Nothing is left of what was done to it: it may serve again."""
+        """Return a user cluster that the scenario left intact, for reuse."""
 
     async def retire(self, cluster: FailedCluster) -> None:
-        """Nobody asks for it any more."""
+        """Give up a user cluster that must not be reused."""
 
 
 async def start(
     client: Client, workflow: str, prefix: str, namespace: str, queue: str, **fields: Any
 ) -> WorkflowHandle[Any, Any]:
-    """Start a workflow for a user cluster, under the id that keeps a second one out; one that runs is taken."""
+    """Start a workflow under the user cluster's workflow id, or return the workflow that already runs under that id."""
     return await client.start_workflow(
         workflow,
         {"user_cluster": namespace, **fields},

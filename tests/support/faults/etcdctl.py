@@ -1,6 +1,6 @@
-"""`etcdctl` over the model: the commands that the product sends, with the answers of 3.5 in JSON.
+"""`etcdctl` for the model of etcd: the commands that the product sends, with the JSON output of etcd 3.5.
 
-A command that is not known here raises `UnknownCommand` with its text: a new one of the product is a few lines more.
+Any other command raises `UnknownCommand` with its text, so a new command in the product must be added here.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ ALARMS = {"NOSPACE": 1, "CORRUPT": 2}
 
 
 class UnknownCommand(Exception):
-    """The model has no answer to this command."""
+    """The model does not implement this command."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """What a command leaves behind."""
+    """The stdout, stderr and exit code of a command."""
 
     stdout: str = ""
     stderr: str = ""
@@ -33,14 +33,14 @@ class Answer:
 
 @dataclass
 class Arguments:
-    """A command line, taken apart."""
+    """A parsed command line."""
 
     words: list[str] = field(default_factory=list)
     flags: dict[str, str] = field(default_factory=dict)
 
     @classmethod
     def of(cls, given: Sequence[str]) -> Arguments:
-        """`-w json` takes a word more; every other flag is written with `=`, or is a switch."""
+        """Parse a command line. `-w json` is two words; every other flag is written with `=`, or is a switch."""
         parsed, words = cls(), list(given)
         while words:
             word = words.pop(0)
@@ -55,7 +55,7 @@ class Arguments:
 
 
 def run(etcd: Etcd, own: str, given: Sequence[str]) -> Answer:
-    """Run `etcdctl` in the pod of a member; `own` is asked where the endpoint is the loopback."""
+    """Run `etcdctl` in a member's pod; a loopback endpoint means the member `own`."""
     arguments = Arguments.of(given)
     via = asked(own, arguments.flags.get("endpoints", ""))
     try:
@@ -169,7 +169,7 @@ def _auth_status(etcd: Etcd, via: str, arguments: Arguments) -> str:
 
 
 def _user_list(etcd: Etcd, via: str, arguments: Arguments) -> str:
-    """Nobody, since authentication is off; where it is on, root alone may ask."""
+    """List no users while authentication is off; with authentication on, only root may list them."""
     etcd.listing(via)
     return ""
 
@@ -180,7 +180,7 @@ def _put(etcd: Etcd, via: str, arguments: Arguments) -> str:
 
 
 def _get(etcd: Etcd, via: str, arguments: Arguments) -> str:
-    """Every key of a prefix, keys only; linearizable unless `--consistency=s`."""
+    """List the keys with a prefix, without values; linearizable unless `--consistency=s`."""
     if arguments.flags.get("consistency") != "s":
         etcd.listing(via)
     return "".join(f"{key}\n" for key in sorted(etcd.keys(via)) if key.startswith(arguments.words[1]))

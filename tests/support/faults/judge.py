@@ -1,7 +1,7 @@
-"""Judges a replacement by what was seen of it: pure functions, which know neither traffic nor faults.
+"""Judges a replacement by what was observed. The functions are pure, and know neither the traffic nor the faults.
 
-What must hold follows from how the replacement ended; what must never happen holds always. Each rule says in a
-sentence what is wrong; an empty list is a clean story. The judge has tests of its own with good and bad stories.
+Some rules depend on the outcome of the replacement, and others always apply. Each violated rule returns one sentence,
+so an empty list means that the scenario passed. The judge has its own tests with good and bad scenarios.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ class Listed:
 
     @property
     def is_started_voter(self) -> bool:
-        """Whether it counts and has joined."""
+        """Whether the member is a voter that has started."""
         return bool(self.name) and not self.learner
 
 
 @dataclass(frozen=True)
 class Pod:
-    """A pod of the StatefulSet: its flag is the one in its own arguments."""
+    """A pod of the StatefulSet, with the value of `--initial-cluster-state` in its arguments."""
 
     flag: str
     ready: bool
 
 
 @dataclass(frozen=True)
-class Look:
-    """Everything that a replacement touches, at one moment."""
+class ClusterState:
+    """The state of everything that a replacement touches, at one moment."""
 
     budget: Json | None
     """The spec of the PodDisruptionBudget."""
@@ -56,31 +56,31 @@ class Look:
     on_disk: frozenset[str]
     """The replicas with `member/` in their data directory."""
     marks: tuple[str, ...] = ()
-    """Annotations of ours on any object, as `OBJECT: KEY`."""
+    """The product's annotations on any object, as `OBJECT: KEY`."""
     utility_pods: tuple[str, ...] = ()
     recorded: str | None = None
-    """The reason in the record; None where there is no record, empty where it gives none."""
+    """The reason in the record; None if there is no record, and empty if the record has no reason."""
 
 
 @dataclass(frozen=True)
 class Story:
-    """What was seen from before the first step to after the last."""
+    """The observations of one scenario, from before the first step to after the last."""
 
     failed: str
     pinned: str
-    before: Look
-    after: Look
+    before: ClusterState
+    after: ClusterState
     outcome: Outcome
     removed: tuple[str, ...]
     """The id of every member that was ever removed."""
     sightings: tuple[Sighting, ...]
     acknowledged: frozenset[str]
     read: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """What each member has, asked of it alone."""
+    """The keys that each member has locally."""
 
 
 def judge(story: Story) -> list[str]:
-    """Everything that is wrong with it."""
+    """Return every violation in a scenario."""
     found = [*_never(story), *_always(story)]
     if story.outcome is Outcome.REPLACED:
         found += _replaced(story)
@@ -92,7 +92,7 @@ def judge(story: Story) -> list[str]:
 
 
 def _never(story: Story) -> Iterator[str]:
-    """What no outcome excuses."""
+    """Check the rules that no outcome may violate."""
     for identity in story.removed:
         if identity != story.pinned:
             yield f"member {identity} was removed, not only the pinned {story.pinned}"
@@ -112,13 +112,13 @@ def _never(story: Story) -> Iterator[str]:
 
 
 def _still_failed(story: Story) -> str:
-    """The failed replica, as long as it is listed under its old id: it neither answers nor need it have data."""
+    """Return the failed replica while it is listed under its old id; it need not respond or have data."""
     listed = any(member.id == story.pinned for member in story.after.members)
     return story.failed if listed else ""
 
 
 def _always(story: Story) -> Iterator[str]:
-    """What has to be back, however it ended."""
+    """Check what must be restored after every outcome."""
     before, after = story.before, story.after
     strict = _lets_nobody_go(story)
     if after.budget != before.budget and not strict:
@@ -137,12 +137,12 @@ def _always(story: Story) -> Iterator[str]:
 
 
 def _waits_for_a_voter(story: Story) -> bool:
-    """Whether a new member is listed that is no voter yet: its pod may be Ready, and counts for a budget."""
+    """Whether a new member is listed but is no voter yet. Its pod may be Ready, and then counts for a PDB."""
     return any(member.id != story.pinned and not member.is_started_voter for member in story.after.members)
 
 
 def _lets_nobody_go(story: Story) -> bool:
-    """The one budget that may differ: at rest after the removal, while a voter is missing."""
+    """Check for the strict PDB, the only one that may stay: after the removal, while a voter is missing."""
     voters = sum(member.is_started_voter and member.id != story.pinned for member in story.after.members)
     removed = all(member.id != story.pinned for member in story.after.members)
     strict = (story.after.budget or {}).get("maxUnavailable") == 0
@@ -187,7 +187,10 @@ def _as_before(story: Story) -> Iterator[str]:
 
 
 def _at_rest(story: Story) -> Iterator[str]:
-    """Past the removal: nobody restarts anything, `existing` until all are voters again, and the reason is told."""
+    """Check a run that stopped after the removal.
+
+    No restarts, `existing` until all are voters, and a recorded reason.
+    """
     before, after = story.before, story.after
     if not after.recorded:
         yield "no reason is recorded"

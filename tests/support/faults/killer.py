@@ -1,7 +1,7 @@
-"""A worker of a story's own, which is killed in the middle of its activities and comes back.
+"""Kills a worker in the middle of its activities, and restarts it.
 
-One that stories shared would be killed for all of them: on a starved machine, where a replacement waits out a
-heartbeat and a lease after each kill, it did not get on between those that others asked for.
+Each scenario that kills a worker has its own. A replacement waits for a heartbeat timeout and a lease after each
+kill, so on an overloaded machine a shared worker would be killed too often for any replacement to progress.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ POLL = 0.01
 STACKS = signal.SIGUSR1
 STACKS_WITHIN = 5.0
 DEAD, STOPPED = "ZX", "T"
-"""States of a process; one that is dead is a zombie until its parent, which may be paused, takes note."""
+"""Process states. A dead process stays a zombie until its parent, which may be paused, reaps it."""
 
 
 def again_and_again(run: Callable[[], int]) -> None:
-    """Run it in a child, and in another one until one ends well, as a Deployment does.
+    """Run a function in a child process, and restart it until it succeeds, as a Deployment restarts a pod.
 
-    One that comes back on a starved machine may find that nobody answers in time, and give up. Each child has the
-    modules that its parent has imported: it takes up work within a fraction of a second.
+    On an overloaded machine a restarted worker may time out while connecting, and exit. Each child inherits its
+    parent's imported modules, so it starts working within a fraction of a second.
     """
     while True:
         child = os.fork()
@@ -41,18 +41,18 @@ def again_and_again(run: Callable[[], int]) -> None:
 
 
 class Mortal:
-    """A process that runs something `again_and_again`."""
+    """Controls a process that runs a worker as its child, by `again_and_again`."""
 
     def __init__(self, process: Component) -> None:
         self.kills = 0
         self._process = process
 
     def last_words(self) -> str:
-        """What it said last."""
+        """The last lines of the process's log."""
         return self._process.last_words()
 
     async def stacks(self) -> str:
-        """Where each of its threads is, by `faulthandler`, which needs no answer of Python's."""
+        """Return the stack of each thread, from `faulthandler`, which works even if the interpreter hangs."""
         said = self._process.log.stat().st_size
         for child in _children(self._process.pid):
             with suppress(ProcessLookupError):
@@ -65,24 +65,24 @@ class Mortal:
 
     @property
     def is_awake(self) -> bool:
-        """Whether what it runs is there, and not paused."""
+        """Whether the child exists and is not paused."""
         return any(_state(child) not in DEAD + STOPPED for child in _children(self._process.pid))
 
     def pause(self) -> None:
-        """Freeze what it runs: it keeps its connections and answers nothing."""
+        """Freeze the child: it keeps its connections and answers nothing."""
         self._signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let what was frozen go on."""
+        """Resume the frozen child."""
         self._signal(signal.SIGCONT)
 
     async def keep_away(self) -> None:
-        """Kill what it runs, and start nothing in its place before `let_back`."""
+        """Kill the child, and start no new one until `let_back`."""
         self._process.pause()
         await self.kill()
 
     def let_back(self) -> None:
-        """Start it again."""
+        """Start a new child after `keep_away`."""
         self._process.resume()
 
     def _signal(self, number: signal.Signals) -> None:
@@ -91,18 +91,18 @@ class Mortal:
                 os.kill(child, number)
 
     async def kill(self) -> None:
-        """Kill what it runs, and return once that is dead; one that is over has nothing to kill."""
+        """Kill the child and wait until it is dead; do nothing if the parent has exited."""
         children = _children(self._process.pid)
         for child in children:
-            with suppress(ProcessLookupError):  # another request has had it killed
+            with suppress(ProcessLookupError):  # another request has already killed it
                 os.kill(child, signal.SIGKILL)
                 self.kills += 1
-        while _any_alive(children):  # noqa: ASYNC110 - another process waits for them
+        while _any_alive(children):  # noqa: ASYNC110 - only their parent can wait for them
             await asyncio.sleep(POLL)
 
 
 def _children(pid: int | None) -> list[int]:
-    """Of a process with one thread; none of one that has ended."""
+    """Return the children of a single-threaded process; none if the process has exited."""
     if pid is None:
         return []
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
@@ -113,7 +113,7 @@ def _any_alive(pids: Sequence[int]) -> bool:
 
 
 def _state(pid: int) -> str:
-    """The letter of proc(5); that of a dead process where there is none any more."""
+    """Return the state letter of proc(5); a process that no longer exists counts as dead."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):

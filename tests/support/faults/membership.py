@@ -1,8 +1,8 @@
-"""A model of etcd's membership and data: small enough to run hundreds of replacements side by side.
+"""A model of etcd's membership and data, small enough to run hundreds of replacements in parallel.
 
-It claims only the rows of the table in tests/robustness/test_membership.py, which ask real etcd the same questions.
-Where raft leaves a choice (who becomes leader), it takes the worst. Everything is decided from the state at the
-moment of the question: `tick` first lets happen what has become possible.
+It claims only the behaviour in the table of tests/robustness/test_membership.py, which also runs against real etcd.
+Where Raft leaves a choice, such as the next leader, the model takes the worst case. Each answer is computed from the
+current state, after `tick` has applied everything that has become possible.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ UNEQUAL = "error validating peerURLs: member count is unequal"
 OUT_OF_RANGE = "tocommit(9) is out of range [lastIndex(0)]. Was the raft log corrupted, truncated, or lost?"
 BROKEN = "walpb: crc mismatch"
 
-SETTLE = 5.0  # etcd's HealthInterval: so long must a peer have been connected to count
+SETTLE = 5.0  # etcd's HealthInterval: how long a peer must be connected to count as active
 ELECTION = 0.2
 _times = itertools.count(1)
 
@@ -39,17 +39,17 @@ class Refused(Exception):
 
 
 class TimedOut(Exception):
-    """No answer in time: the change may come later."""
+    """No answer came in time; the change may still be applied later."""
 
 
 def id_of(*parts: str) -> int:
-    """An id as etcd makes it: of the peer URL and the token at a bootstrap, of the time too at an add."""
+    """Compute a member id as etcd does: from the peer URL and the token, and for `member add` also from the time."""
     return int.from_bytes(hashlib.sha256("|".join(parts).encode()).digest()[:8], "big")
 
 
 @dataclass
 class Member:
-    """A member as it is listed; it has a name once it has started."""
+    """An entry of the member list; it has a name once the member has started."""
 
     id: int
     peer_url: str
@@ -60,7 +60,7 @@ class Member:
 
 @dataclass
 class Group:
-    """A cluster with one id: what its quorum has agreed on."""
+    """The state that the quorum of one cluster id has committed."""
 
     id: int
     members: list[Member]
@@ -71,9 +71,9 @@ class Group:
     leaderless_since: float = 0.0
     term: int = 1
     matched: set[int] = field(default_factory=set)
-    """Members whose progress the leader knows: one of them that comes back empty panics."""
+    """The members whose progress the leader knows. Such a member panics if it restarts without data."""
     pending: list[Callable[[], None]] = field(default_factory=list)
-    """Changes that a leader without a quorum has in its log."""
+    """Uncommitted changes in the log of a leader that has no quorum."""
 
     def member(self, identity: int) -> Member | None:
         """The member with this id, if it is listed."""
@@ -81,13 +81,13 @@ class Group:
 
     @property
     def voters(self) -> list[Member]:
-        """Those who count."""
+        """The members that are not learners."""
         return [member for member in self.members if not member.learner]
 
 
 @dataclass
 class Directory:
-    """What a data directory holds: whose it is, and how far its log goes."""
+    """The content of a data directory: the member that owns it, and the length of its log."""
 
     group: Group
     member_id: int
@@ -97,7 +97,7 @@ class Directory:
 
 @dataclass
 class Process:
-    """An etcd that runs, is paused, or has ended with a code and last words."""
+    """An etcd process that runs, is paused, or has exited with a code and a last log message."""
 
     directory: Directory | None = None
     since: float = 0.0
@@ -108,12 +108,12 @@ class Process:
 
     @property
     def runs(self) -> bool:
-        """Whether it answers."""
+        """Whether the process responds."""
         return self.code is None and not self.paused
 
 
 class Etcd:
-    """Every etcd of one user cluster, by the name of its member; disks may be real (any mapping will do)."""
+    """The etcd processes of one user cluster, by member name. `disks` is any mapping, and may use real directories."""
 
     def __init__(
         self,
@@ -133,7 +133,10 @@ class Etcd:
     # What happens to processes and disks
 
     def start(self, name: str, state: str, initial: Iterable[str], *, quota: int | None = None) -> Process:
-        """Start a member as a StatefulSet does: its flag, and all the names of `--initial-cluster`."""
+        """Start a member as a StatefulSet does.
+
+        With `--initial-cluster-state`, and all names in `--initial-cluster`.
+        """
         self.tick()
         process = Process(since=self._clock(), quota=quota)
         directory = self.disks.get(name)
@@ -148,20 +151,20 @@ class Etcd:
         return process
 
     def stop(self, name: str, code: int = 137) -> None:
-        """End a process; its directory stays."""
+        """Stop a process; its data directory stays."""
         self.tick()
         if self.processes[name].code is None:
             _ended(self.processes[name], code, "")
         self.tick()
 
     def pause(self, name: str) -> None:
-        """Stop a process with a signal: its connections stay and nobody answers."""
+        """Pause a process, as SIGSTOP does: its connections stay open and it does not respond."""
         self.tick()
         self.processes[name].paused = True
         self.tick()
 
     def resume(self, name: str) -> None:
-        """Let a paused process go on."""
+        """Resume a paused process."""
         self.processes[name].paused = False
         self.processes[name].since = self._clock()
         self.tick()
@@ -176,14 +179,14 @@ class Etcd:
         self.disks[name].broken = True
 
     def raise_alarm(self, name: str) -> None:
-        """Let a member report that its disk is full: from now on nobody may write."""
+        """Raise NOSPACE for a member, after which the cluster refuses all writes."""
         self.tick()
         self._group(name).alarms.append((self.identity(name), "NOSPACE"))
 
     # What etcdctl asks for; `via` is the member that is asked
 
     def put(self, via: str, key: str) -> None:
-        """Write a key: acknowledged by the quorum, or an exception."""
+        """Write a key; raise an exception unless the quorum acknowledges it."""
         group = self._group_for_a_change(via)
         if group.alarms:
             raise Refused(NO_SPACE)
@@ -213,7 +216,7 @@ class Etcd:
         return member.id
 
     def remove(self, via: str, identity: int) -> None:
-        """`member remove`: of a dead member always, of a living one only if enough others live."""
+        """`member remove`: always allowed for a dead member, and for a running one only if enough others run."""
         group = self._group_for_a_change(via)
         member = group.member(identity)
         if member is not None and not member.learner:
@@ -253,14 +256,14 @@ class Etcd:
         self._commit(group, apply)
 
     def disarm(self, via: str) -> list[tuple[int, str]]:
-        """`alarm disarm`: all of them."""
+        """`alarm disarm`: clears all alarms."""
         group = self._group_for_a_change(via)
         alarms = list(group.alarms)
         self._commit(group, group.alarms.clear)
         return alarms
 
     def move_leader(self, via: str, identity: int) -> None:
-        """`move-leader`; only the leader can be asked."""
+        """`move-leader`, which only the leader accepts."""
         group = self._group_for_a_change(via)
         if group.leader != self.identity(via):
             raise Refused("no leader endpoint given")
@@ -269,7 +272,7 @@ class Etcd:
         self._lead(group, identity)
 
     def listing(self, via: str) -> Group:
-        """The group, for a linearizable read: there must be a leader with a quorum."""
+        """Return the cluster's state for a linearizable read, which needs a leader with a quorum."""
         group = self._group(via)
         if self._is_learner(via):
             raise Refused(NOT_FOR_LEARNERS)
@@ -278,26 +281,26 @@ class Etcd:
         return group
 
     def view(self, via: str) -> Group:
-        """The group, for what a member says of itself: no quorum is needed."""
+        """Return the cluster's state as one member reports it, which needs no quorum."""
         return self._group(via)
 
     def identity(self, name: str) -> int:
-        """The id of the member whose process this is."""
+        """Return the member id of this process."""
         directory = self.processes[name].directory
         if directory is None:
             raise TimedOut(TIMED_OUT)
         return directory.member_id
 
     def keys(self, name: str) -> list[str]:
-        """What this member has, read from it alone."""
+        """Return the keys that this member has locally."""
         group = self._group(name)
         directory = self.processes[name].directory
         return group.log[: directory.applied if directory else 0]
 
-    # How the state follows from it
+    # State transitions
 
     def tick(self) -> None:
-        """Let happen what can: ends, elections, commits, catching up."""
+        """Apply everything that has become possible: exits, elections, commits and catching up."""
         for group in self._groups.values():
             self._end_removed(group)
             self._elect(group)
@@ -334,7 +337,7 @@ class Etcd:
         return self._groups[identity]
 
     def _remote(self, name: str, initial: list[str]) -> Group | None:
-        """The cluster that the peers which run belong to."""
+        """Return the cluster to which the running peers belong."""
         for other in initial:
             process = self.processes.get(other)
             if other != name and process is not None and process.runs and process.directory is not None:
@@ -354,7 +357,7 @@ class Etcd:
             _ended(process, 2, OUT_OF_RANGE)
 
     def _end_removed(self, group: Group) -> None:
-        """Peers refuse a member that is not listed any more; it ends, and not as a failure."""
+        """Stop the members that are no longer listed: their peers reject them, and they exit with code 0."""
         for process in self.processes.values():
             directory = process.directory
             if directory is None or not process.runs or directory.group is not group:
@@ -396,7 +399,7 @@ class Etcd:
         member.name, member.client_url = name, client_url(name)
 
     def _running(self, group: Group) -> list[tuple[Process, Member]]:
-        """The processes of listed members that answer."""
+        """Return the responding processes of the listed members."""
         found = []
         for process in self.processes.values():
             directory = process.directory
@@ -407,7 +410,7 @@ class Etcd:
         return found
 
     def _connected(self, group: Group, voter: Member) -> bool:
-        """Whether a voter has been connected for long enough to count."""
+        """Whether a voter has been connected long enough to count as active."""
         return any(
             member is voter and self._clock() - process.since >= self._settle
             for process, member in self._running(group)

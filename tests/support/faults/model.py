@@ -1,6 +1,6 @@
-"""Systems whose etcd is a model: many user clusters in one admin cluster, so that a run costs a few seconds of CPU.
+"""Runs of the explorer on the model backend, where a run costs only a few seconds of CPU time.
 
-Each run has a user cluster and two workers of its own. What is shared, Temporal and the API server, is not killed.
+Each run has its own user cluster and two workers. Temporal and the API server are shared, and are never killed.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ Open = Callable[[Schedule], AbstractAsyncContextManager[RunContext]]
 
 
 class ModelLab:
-    """What a lab's client offers, as far as a model has it; its member has failed, and somebody writes, already."""
+    """The part of `LabClient` that the model supports. The member has already failed, and the traffic already runs."""
 
     def __init__(self, cluster: FailedModelCluster, model: ModelCluster) -> None:
         self._cluster = cluster
         self._model = model
 
     async def start_traffic(self, writers: int) -> None:
-        """A key is written with each request of a worker."""
+        """Do nothing: a key is written with each request of a worker."""
 
     async def stop_traffic(self) -> None:
-        """Without a worker nobody writes."""
+        """Do nothing: the writes stop with the worker's requests."""
 
     async def destroy(self, replica: str, fault: str) -> None:
-        """The model knows one way to fail."""
+        """Do nothing: the member has already failed, in the only way that the model knows."""
 
     async def members(self) -> list[Member]:
         """The member list; empty while there is no quorum."""
@@ -54,7 +54,7 @@ class ModelLab:
         return []
 
     async def evidence(self) -> Evidence:
-        """What the judge needs."""
+        """Return the observations that the judge needs."""
         acknowledged, read = await self._cluster.writes()
         return Evidence(
             acknowledged=sorted(acknowledged),
@@ -72,7 +72,7 @@ class ModelLab:
 
 @asynccontextmanager
 async def running_models(directory: Path, at_once: int) -> AsyncIterator[Open]:
-    """Set up what all runs share; what is yielded gives each run a system, as soon as two workers are free."""
+    """Start what all runs share. Yield a function that opens a `RunContext` as soon as two workers are free."""
     async with (
         product_on_model(directory) as product,
         AsyncExitStack() as stack,

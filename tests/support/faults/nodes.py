@@ -1,8 +1,7 @@
-"""Nodes without machines: pods run in a model of etcd (or as bare processes), and execs in a directory.
+"""Stands in for the kubelets of many user clusters: etcd pods run in a model of etcd, or as bare processes.
 
-It plays the kubelets of many user clusters at once. A command acts whether its connection lives or not. What the
-utility Pod runs is run for real, by /bin/sh in a temporary directory; `etcdctl` is the model's
-(tests/support/faults/etcdctl.py). A command that neither knows fails loudly with its text.
+A command takes effect even if its connection is lost. The utility Pod's scripts really run, by /bin/sh in a temporary
+directory; `etcdctl` is the model's (tests/support/faults/etcdctl.py). Any other command fails with its text.
 """
 
 from __future__ import annotations
@@ -55,7 +54,10 @@ echo '{"hash": 1, "revision": 2, "totalKey": 1, "totalSize": 4096}'
 
 
 class Disks(MutableMapping[str, Directory]):
-    """The data directories as real ones, so that what wipes them is the real script; a running etcd locks its own."""
+    """Data directories on the real file system, so that the real wipe script runs on them.
+
+    A running etcd locks its own.
+    """
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -90,13 +92,13 @@ class Disks(MutableMapping[str, Directory]):
         return len(list(iter(self)))
 
     def lock(self, name: str) -> None:
-        """As a running etcd does."""
+        """Lock a data directory, as a running etcd does."""
         with suppress(FileNotFoundError):
             self._locks[name] = os.open(self._database(name), os.O_RDWR)
             fcntl.flock(self._locks[name], fcntl.LOCK_EX | fcntl.LOCK_NB)
 
     def unlock(self, name: str) -> None:
-        """As an etcd that ends does."""
+        """Unlock a data directory, as etcd does when it exits."""
         if name in self._locks:
             os.close(self._locks.pop(name))
 
@@ -113,28 +115,28 @@ class Running:
     back_off: float = 1.0
     again_at: float = 0.0
     reported: bool | None = None
-    telling: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """One report after the other: an earlier one that came last would stand for ever."""
+    reporting: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Serializes status reports; otherwise an older report could overwrite a newer one for good."""
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The name of the pod."""
         return str(self.pod["metadata"]["name"])
 
     @property
     def uid(self) -> str:
-        """Its uid."""
+        """The UID of the pod."""
         return str(self.pod["metadata"]["uid"])
 
     @property
     def seen(self) -> Sighting:
-        """As it is now."""
+        """The current state of the pod, for the judge."""
         return Sighting(self.name, self.uid, restart_count(self.pod), deleted=False)
 
 
 @dataclass
 class Cluster(ABC):
-    """One user cluster's etcd, its disks, and what was seen of its pods."""
+    """One user cluster's etcd, its disks, and the observed states of its pods."""
 
     namespace: str
     disks: Disks
@@ -142,7 +144,7 @@ class Cluster(ABC):
     sightings: list[Sighting] = field(default_factory=list, init=False)
     acknowledged: set[str] = field(default_factory=set, init=False)
     never_rejoins: bool = field(default=False, init=False)
-    """The failed replica's container is not started any more."""
+    """If true, the failed replica's container is no longer started."""
 
     @property
     def initial_cluster(self) -> str:
@@ -160,15 +162,15 @@ class Cluster(ABC):
 
     @abstractmethod
     async def takes_writes(self) -> bool:
-        """Whether a write that comes now is acknowledged."""
+        """Whether a new write is acknowledged."""
 
     @abstractmethod
     async def read(self) -> dict[str, frozenset[str]]:
-        """What each member has that answers, asked of it alone."""
+        """Return the keys that each responding member has locally."""
 
     @abstractmethod
     async def raise_alarm(self, name: str) -> None:
-        """A member raises NOSPACE."""
+        """Raise NOSPACE for a member."""
 
     @abstractmethod
     def start(self, running: Running) -> None:
@@ -176,7 +178,7 @@ class Cluster(ABC):
 
     @abstractmethod
     def stop(self, name: str) -> None:
-        """End a member, by a signal that it cannot catch."""
+        """Kill a member with SIGKILL."""
 
     @abstractmethod
     def runs(self, name: str) -> bool:
@@ -184,7 +186,7 @@ class Cluster(ABC):
 
     @abstractmethod
     def damage(self, name: str) -> None:
-        """Damage a member's directory, whose process has ended: it does not start from it any more."""
+        """Damage the data directory of a stopped member, so that the member cannot start from it."""
 
     @abstractmethod
     async def ctl(self, name: str, arguments: Sequence[str]) -> Answer:
@@ -192,7 +194,7 @@ class Cluster(ABC):
 
     @abstractmethod
     def write(self) -> None:
-        """Somebody writes."""
+        """Write a key, as a client would."""
 
     @abstractmethod
     async def until_whole(self) -> None:
@@ -200,11 +202,11 @@ class Cluster(ABC):
 
     @abstractmethod
     def tick(self) -> None:
-        """Time has passed."""
+        """Apply the changes that have become due."""
 
     @abstractmethod
     async def close(self) -> None:
-        """End what still runs."""
+        """Stop all members."""
 
 
 C = TypeVar("C", bound=Cluster)
@@ -212,7 +214,7 @@ C = TypeVar("C", bound=Cluster)
 
 @dataclass
 class ModelCluster(Cluster):
-    """An etcd that is a model."""
+    """A user cluster whose etcd is the model of `membership`."""
 
     etcd: Etcd = field(init=False)
 
@@ -220,13 +222,13 @@ class ModelCluster(Cluster):
         self.etcd = Etcd(self.disks, settle=SETTLE, election=ELECTION)
 
     async def takes_writes(self) -> bool:
-        """By one more."""
+        """Write another key, and return whether it was acknowledged."""
         before = len(self.acknowledged)
         self.write()
         return len(self.acknowledged) > before
 
     def write(self) -> None:
-        """Somebody writes a key, by any member that takes it; only what is acknowledged counts."""
+        """Write a key through any member that accepts it, and record the key if it is acknowledged."""
         key = f"key-{len(self.acknowledged):06d}"
         for name in REPLICAS:
             with suppress(Refused, TimedOut):
@@ -236,21 +238,21 @@ class ModelCluster(Cluster):
 
     @property
     def removed(self) -> Sequence[str]:
-        """By the model."""
+        """The id of every member that was removed from the model."""
         return [f"{identity:x}" for identity in self.etcd.removals]
 
     async def members(self) -> tuple[Listed, ...]:
-        """By the first member."""
+        """Return the member list of the first member."""
         group = self.etcd.view(REPLICAS[0])
         listed = (Listed(f"{member.id:x}", member.name, member.learner) for member in group.members)
         return tuple(sorted(listed, key=lambda member: (member.name, member.id)))
 
     async def raise_alarm(self, name: str) -> None:
-        """By the model."""
+        """Raise NOSPACE for a member in the model."""
         self.etcd.raise_alarm(name)
 
     async def read(self) -> dict[str, frozenset[str]]:
-        """What each member's process has applied."""
+        """Return the keys that each member's process has applied."""
         found = {}
         for name in REPLICAS:
             with suppress(TimedOut):
@@ -258,7 +260,7 @@ class ModelCluster(Cluster):
         return found
 
     def start(self, running: Running) -> None:
-        """Start it, and lock its directory as etcd does."""
+        """Start a member, and lock its data directory as etcd does."""
         if self.never_rejoins and running.name == FAILED:
             return
         self.etcd.start(running.name, flag_in(running.pod["spec"]), REPLICAS)
@@ -266,40 +268,40 @@ class ModelCluster(Cluster):
             self.disks.lock(running.name)
 
     def stop(self, name: str) -> None:
-        """End it, and let go of its directory."""
+        """Stop a member, and unlock its data directory."""
         if name in self.etcd.processes:
             self.etcd.stop(name)
         self.disks.unlock(name)
 
     def runs(self, name: str) -> bool:
-        """Whether the model says so."""
+        """Whether the member's process is alive in the model."""
         process = self.etcd.processes.get(name)
         return process is not None and process.code is None
 
     def damage(self, name: str) -> None:
-        """The model knows by which sign it does not start."""
+        """Mark a member's data directory as damaged in the model."""
         self.etcd.break_disk(name)
 
     async def ctl(self, name: str, arguments: Sequence[str]) -> Answer:
-        """The model's own etcdctl."""
+        """Run the model's `etcdctl`."""
         return etcdctl.run(self.etcd, name, arguments)
 
     async def until_whole(self) -> None:
-        """Members join as they start."""
+        """Return at once: in the model, members join as they start."""
 
     def tick(self) -> None:
-        """Let the model notice it; whoever has ended by itself lets go of its directory."""
+        """Advance the model, and unlock the data directories of members that have exited."""
         self.etcd.tick()
         for name in self.etcd.processes:
             if not self.runs(name):
                 self.disks.unlock(name)
 
     async def close(self) -> None:
-        """Nothing of it outlives this process."""
+        """Do nothing: the model has no processes to stop."""
 
 
 class Nodes(Generic[C]):
-    """All kubelets."""
+    """The kubelets of all nodes."""
 
     def __init__(
         self,
@@ -311,7 +313,7 @@ class Nodes(Generic[C]):
         self.clusters: dict[str, C] = {}
         self._cluster = cluster
         self.unknown: list[str] = []
-        """Commands that nobody here understands: a test fails on them."""
+        """Commands that the model does not implement; any entry fails the test."""
         self._client = client
         self._root = root
         self._certificates = root / "certificates"
@@ -335,18 +337,18 @@ class Nodes(Generic[C]):
         await asyncio.gather(*(cluster.close() for cluster in self.clusters.values()))
 
     def add(self, namespace: str) -> C:
-        """Make room for a user cluster, before its objects are created."""
+        """Register a user cluster; call this before its objects are created."""
         cluster = self.clusters[namespace] = self._cluster(namespace, Disks(self._root / namespace))
         for replica in REPLICAS:
             cluster.disks.path(replica).mkdir(parents=True)
         return cluster
 
     async def retire(self, namespace: str) -> None:
-        """End its processes, and look after it no more."""
+        """Stop the processes of a user cluster, and stop managing its pods."""
         await self.clusters.pop(namespace).close()
 
     async def destroy(self, namespace: str) -> None:
-        """Damage the failed replica's directory and end its process, and let it be seen."""
+        """Damage the failed replica's data directory, stop its process, and report the pod's new status."""
         cluster = self.clusters[namespace]
         cluster.stop(FAILED)
         cluster.damage(FAILED)
@@ -395,7 +397,7 @@ class Nodes(Generic[C]):
             await self._client.delete("pods", name, namespace, options)
 
     async def _tend(self) -> None:
-        """Notice processes that have ended, and start them again after a pause that grows."""
+        """Detect processes that have exited, and restart them with a growing backoff."""
         now = asyncio.get_running_loop().time
         while True:
             await asyncio.sleep(TEND * max(1.0, len(self.clusters) / TENDED_AT_ONCE))
@@ -417,8 +419,8 @@ class Nodes(Generic[C]):
             cluster.start(running)
 
     async def _report(self, namespace: str, running: Running) -> None:
-        """Say of a pod that it runs, and whether it is Ready: as its local probe would."""
-        async with running.telling:
+        """Report a pod as running, and as Ready if its readiness probe would pass."""
+        async with running.reporting:
             cluster = self.clusters.get(namespace)
             if cluster is None:  # retired meanwhile
                 return
@@ -435,7 +437,7 @@ class Nodes(Generic[C]):
     # Exec
 
     async def execute(self, namespace: str, name: str, command: list[str]) -> dict[int, bytes]:
-        """Run a command in a pod; its output, its errors and its Status."""
+        """Run a command in a pod; return its stdout, stderr and Status."""
         cluster = self.clusters.get(namespace)
         if cluster is None or name not in cluster.pods:
             raise NotRunning(404)
@@ -464,7 +466,7 @@ class Nodes(Generic[C]):
         raise UnknownCommand(f"{' '.join(command)} in {running.name}")
 
     async def _ask_each(self, cluster: C, running: Running, questions: list[str]) -> Answer:
-        """As the shell does that has several questions."""
+        """Run each `etcdctl` command of a batch, as the batch's shell script does."""
         output = errors = ""
         for question in questions:
             answer = await self._run(cluster, running, shlex.split(question))
@@ -475,13 +477,13 @@ class Nodes(Generic[C]):
         return Answer(output, errors)
 
     def _read(self, paths: list[str]) -> Answer:
-        """The certificates, which every etcd pod mounts."""
+        """Read the certificates, which every etcd pod mounts."""
         files = [Path(path.replace(CERTIFICATES, str(self._certificates))) for path in paths]
         there = "".join(file.read_text() for file in files if file.is_file())
         return Answer(there, exit_code=0 if all(file.is_file() for file in files) else 1)
 
     async def _shell(self, cluster: C, running: Running, command: list[str]) -> Answer:
-        """Run a script of the utility Pod, with the pod's paths in place of the machine's."""
+        """Run a script of the utility Pod, with the pod's paths mapped to local directories."""
         scratch = self._root / "pods" / running.uid
         scratch.mkdir(parents=True, exist_ok=True)
         places = {
@@ -528,7 +530,10 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
 
 
 def _etcd_tools(folder: Path) -> None:
-    """What the utility Pod's scripts find on their PATH: a snapshot is always the same one, with its checksum."""
+    """Provide the etcd tools for the PATH of the utility Pod's scripts.
+
+    Every snapshot has the same content and checksum.
+    """
     folder.mkdir(parents=True)
     content = b"snapshot".ljust(4096, b".")
     (folder / "snapshot.db").write_bytes(content + hashlib.sha256(content).digest())
@@ -570,5 +575,5 @@ def _status(code: int) -> Json:
 
 
 def all_ready(cluster: Cluster) -> bool:
-    """Whether every replica runs and says so."""
+    """Whether every replica runs and is reported as Ready."""
     return all(name in cluster.pods and is_ready(cluster.pods[name].pod) for name in REPLICAS)

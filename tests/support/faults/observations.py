@@ -1,4 +1,4 @@
-"""What can be seen of a run while it goes on, and at its end: nothing here judges, and nothing knows the faults."""
+"""Collects observations during a run and at its end. This module does not judge, and does not know the faults."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from lab.models import Evidence, Member
 from replace_etcd.models.record import Record
-from tests.support.faults.judge import Listed, Look, Pod
+from tests.support.faults.judge import ClusterState, Listed, Pod
 from tests.support.faults.run_context import Place, RunContext
 from tests.support.faults.user_cluster import OWN, RECORD, UTILITY, flag_in, is_ready, reason_in
 
@@ -28,7 +28,7 @@ AWAY = (ApiError, LabError, aiohttp.ClientError, TimeoutError, OSError)
 
 @dataclass(frozen=True)
 class Sample:
-    """The template and the budget at one moment, and the member list as it was right after it."""
+    """The pod template and the PDB at one moment, and the member list read right afterwards."""
 
     at: float
     flag: str
@@ -40,7 +40,7 @@ class Sample:
 
 @dataclass(frozen=True)
 class Entry:
-    """One version of the record: `until` its attempt may send changes; `made` when it was written."""
+    """One version of the record. It was written at `made`, and its attempt may send changes up to `until`."""
 
     uid: str
     chain: str
@@ -52,17 +52,17 @@ class Entry:
 
 @dataclass
 class Observations:
-    """Everything that was seen."""
+    """All observations of one run."""
 
     samples: list[Sample] = field(default_factory=list)
     entries: list[Entry] = field(default_factory=list)
     ended: frozenset[str] = frozenset()
-    """The orders whose steps have ended with a result."""
+    """The steps, named by `step_key`, that have ended with a result."""
 
 
 @dataclass(frozen=True)
 class View:
-    """As much of a system as observing it takes."""
+    """The clients and the location that are needed to observe a user cluster."""
 
     lab: LabClient
     kube: KubeClient
@@ -70,7 +70,7 @@ class View:
 
 
 class Watcher:
-    """Looks again and again, and follows the record; what cannot be seen for a while is seen again later."""
+    """Samples the user cluster and follows its record, and continues after read errors."""
 
     def __init__(self, context: RunContext | View, clock: Callable[[], float]) -> None:
         self._lab = context.lab
@@ -80,7 +80,7 @@ class Watcher:
         self.observations = Observations()
 
     async def watch(self) -> None:
-        """Watch for ever."""
+        """Observe until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._sample_repeatedly())
             group.create_task(self._follow_record())
@@ -124,23 +124,23 @@ class Watcher:
             attempt=record.attempt,
             until=record.until.timestamp(),
             made=record.updated_at.timestamp(),
-            order=order_name(record.run_id, record.generation),
+            order=step_key(record.run_id, record.generation),
         )
         if entry not in self.observations.entries[-1:]:
             self.observations.entries.append(entry)
 
 
-def order_name(run_id: str, generation: int) -> str:
-    """Names one order of one run."""
+def step_key(run_id: str, generation: int) -> str:
+    """Return a name for one step of one run."""
     return f"{run_id}/{generation}"
 
 
-async def ended_orders(temporal: Client, user_cluster: str, entries: list[Entry]) -> frozenset[str]:
-    """The orders whose steps have ended with a result, by the histories of the runs that have held its record."""
+async def ended_steps(temporal: Client, user_cluster: str, entries: list[Entry]) -> frozenset[str]:
+    """Return the steps that have ended with a result, from the histories of the runs that have held the record."""
     holders = {entry.order.partition("/")[0] for entry in entries}
     found: set[str] = set()
     async for run in temporal.list_workflows(f'EtcdUserCluster = "{user_cluster}"'):
-        if run.run_id not in holders:  # of an earlier story with the same user cluster
+        if run.run_id not in holders:  # of an earlier scenario with the same user cluster
             continue
         history = await temporal.get_workflow_handle(run.id, run_id=run.run_id).fetch_history()
         given = {
@@ -152,17 +152,17 @@ async def ended_orders(temporal: Client, user_cluster: str, entries: list[Entry]
             if event.HasField("activity_task_completed_event_attributes"):
                 payloads = given[event.activity_task_completed_event_attributes.scheduled_event_id]
                 if fence := (json.loads(payloads[0].data) if payloads else {}).get("fence"):
-                    found.add(order_name(fence["run_id"], fence["generation"]))
+                    found.add(step_key(fence["run_id"], fence["generation"]))
     return frozenset(found)
 
 
 def listed(members: list[Member]) -> tuple[Listed, ...]:
-    """Members as the judge reads them."""
+    """Convert members to the judge's type."""
     return tuple(Listed(member.id, member.name, member.learner) for member in members)
 
 
-async def look(context: RunContext | View, evidence: Evidence) -> Look:
-    """Everything that a replacement touches, as the API shows it now."""
+async def look(context: RunContext | View, evidence: Evidence) -> ClusterState:
+    """Read the current state of everything that a replacement touches."""
     kube, namespace = context.kube, context.place.namespace
     stateful_set, budget, pods, nodes, record = await asyncio.gather(
         kube.get("statefulsets", STATEFUL_SET, namespace),
@@ -173,7 +173,7 @@ async def look(context: RunContext | View, evidence: Evidence) -> Look:
     )
     objects = [("StatefulSet", stateful_set), ("budget", budget or {"metadata": {}})]
     objects += [(f"node {node['metadata']['name']}", node) for node in nodes]
-    return Look(
+    return ClusterState(
         budget=budget["spec"] if budget else None,
         flag=flag_in(stateful_set["spec"]["template"]["spec"]),
         strategy=stateful_set["spec"]["updateStrategy"],
@@ -200,5 +200,5 @@ async def look(context: RunContext | View, evidence: Evidence) -> Look:
 
 
 def sightings(evidence: Evidence) -> tuple[Sighting, ...]:
-    """The lives of pods, as the judge reads them."""
+    """Convert the observed states of pods to the judge's type."""
     return tuple(Sighting(**seen.model_dump()) for seen in evidence.sightings)

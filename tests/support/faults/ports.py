@@ -1,7 +1,7 @@
-"""Ports for processes that start again on the port they had: while they are down, nobody else is to be given it.
+"""Reserves ports for processes that restart on the same port, which must stay free while they are down.
 
-The kernel takes the ports of outgoing connections, and what port 0 gives, from a range of its own; one of those can be
-in use when its process comes back (https://docs.kernel.org/networking/ip-sysctl.html, ip_local_port_range).
+The kernel takes the ports for outgoing connections and for port 0 from its ephemeral range, so such a port may be in
+use when the process restarts (https://docs.kernel.org/networking/ip-sysctl.html, ip_local_port_range).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ TRIES = 100
 
 
 def reserve() -> socket.socket:
-    """Listen on a port below that range, until the socket is closed for its process."""
+    """Listen on a port below the ephemeral range. Close the socket to hand the port to its process."""
     end = int(RANGE.read_text().split()[0])
     for _ in range(TRIES):
         try:

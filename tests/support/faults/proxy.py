@@ -1,8 +1,8 @@
-"""The wire between the workers and the API server, where faults are made: a proxy with rules.
+"""The proxy between the workers and the API server, which injects faults according to rules.
 
-A worker reaches it by plain HTTP under `/via/ACTIVITY/`, so that a rule can name the activity whose request it is; it
-goes on to the API server with the certificate of the lab's kubeconfig. A rule is for one namespace, meets the requests
-that it matches, a number of times, and acts: answer, break the connection before or after, hold, cut an exec.
+A worker sends plain HTTP requests under `/via/ACTIVITY/`, so that a rule can select an activity's requests. The proxy
+forwards them with the certificate of the lab's kubeconfig. A rule belongs to one namespace and applies an action to a
+number of matching requests: answer, break the connection before or after forwarding, hold, or cut off an exec.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ REASONS = {403: "Forbidden", 409: "Conflict", 429: "TooManyRequests", 500: "Inte
 
 
 class NotRunning(Exception):
-    """A command cannot be started: the status with which a handshake is refused then."""
+    """A command cannot be started; the exec's handshake is refused with this status."""
 
     def __init__(self, status: int) -> None:
         super().__init__(status)
@@ -48,23 +48,23 @@ class Call:
     activity: str
     method: str
     path: str
-    """With its query, without the prefix."""
+    """The path with its query, without the `/via/ACTIVITY` prefix."""
     namespace: str
     body: bytes = b""
 
     @property
     def is_exec(self) -> bool:
-        """Whether it runs a command in a container."""
+        """Whether the request runs a command in a container."""
         return "/exec?" in self.path
 
     @property
     def is_watch(self) -> bool:
-        """Whether its answer is a stream."""
+        """Whether the request is a watch, whose response is a stream."""
         return "watch=1" in self.path
 
 
 class Passage:
-    """One request on its way: what an act can do with it."""
+    """One request in the proxy, and the operations that an action can apply to it."""
 
     def __init__(self, proxy: Proxy, request: web.BaseRequest, call: Call) -> None:
         self.call = call
@@ -72,7 +72,7 @@ class Passage:
         self._request = request
 
     async def through(self) -> web.StreamResponse:
-        """Let it pass, and the answer come back."""
+        """Forward the request, and return the response."""
         if self.call.is_exec:
             return await self._exec()
         if self.call.is_watch:
@@ -82,7 +82,7 @@ class Passage:
             return web.Response(status=answer.status, body=await answer.read(), headers=headers)
 
     async def to_the_end(self) -> None:
-        """Let it act, whoever waits for the answer or not."""
+        """Forward the request and let it complete, even if the worker no longer waits for the response."""
         if not self.call.is_exec:
             async with self._proxy.send(self._request, self.call) as answer:
                 await answer.read()
@@ -94,17 +94,17 @@ class Passage:
                         return
 
     async def accept(self) -> None:
-        """Answer the handshake of an exec, before the command starts: what is lost is lost after it."""
+        """Complete an exec's handshake before the command starts, so that a fault occurs after the handshake."""
         await web.WebSocketResponse(protocols=(PROTOCOL,), compress=False).prepare(self._request)
 
     def drop(self) -> web.Response:
-        """Break the connection to the worker; returns what nobody will read."""
+        """Break the connection to the worker; the returned response is never read."""
         if self._request.transport is not None:
             self._request.transport.abort()
         return web.Response()
 
     def answer(self, status: int, retry_after: int | None = None) -> web.Response:
-        """Answer in the API server's place."""
+        """Respond instead of the API server."""
         reason = REASONS[status]
         body = {
             "kind": "Status",
@@ -147,13 +147,13 @@ class Passage:
 
 
 Commands = Callable[[str, str, list[str]], Awaitable[dict[int, bytes]]]
-"""Runs a command in a pod of a namespace; what it leaves on each channel."""
+"""Runs a command in a pod of a namespace, and returns the output of each channel."""
 Act = Callable[[Passage], Awaitable[web.StreamResponse]]
 
 
 @dataclass
 class Rule:
-    """Which requests meet which act, and how often (None: as often as they come)."""
+    """Applies an action to matching requests, a given number of times (None: to all of them)."""
 
     matches: Callable[[Call], bool]
     act: Act
@@ -161,7 +161,7 @@ class Rule:
     met: int = 0
 
     def meets(self, call: Call) -> bool:
-        """Whether the act is for this request; it counts then."""
+        """Whether the rule applies to this request; a match is counted."""
         if self.times is not None and self.met >= self.times:
             return False
         if not self.matches(call):
@@ -189,7 +189,7 @@ def on(
 
 
 def answers(status: int, retry_after: int | None = None) -> Act:
-    """Refuse in the API server's place, before anything is passed on."""
+    """Return an action that refuses a request without forwarding it."""
 
     async def act(passage: Passage) -> web.StreamResponse:
         return passage.answer(status, retry_after)
@@ -198,12 +198,12 @@ def answers(status: int, retry_after: int | None = None) -> Act:
 
 
 async def reset(passage: Passage) -> web.StreamResponse:
-    """Break the connection before anything is passed on."""
+    """Break the connection without forwarding the request."""
     return passage.drop()
 
 
 async def lose_the_answer(passage: Passage) -> web.StreamResponse:
-    """Let it take effect, and break the connection before the answer."""
+    """Forward the request, and break the connection before the response."""
     if passage.call.is_exec:
         await passage.accept()
     if not passage.call.is_watch:
@@ -212,7 +212,7 @@ async def lose_the_answer(passage: Passage) -> web.StreamResponse:
 
 
 async def drop_in_the_middle(passage: Passage) -> web.StreamResponse:
-    """Drop an exec that was accepted, while its command goes on."""
+    """Break the connection of an accepted exec, while its command continues."""
     await passage.accept()
     passage.drop()
     await passage.to_the_end()
@@ -221,7 +221,7 @@ async def drop_in_the_middle(passage: Passage) -> web.StreamResponse:
 
 @dataclass
 class Held:
-    """A request is held, until somebody lets it go: it acts then, however late, or it is lost."""
+    """An action that holds a request until the test either forwards or drops it."""
 
     arrived: asyncio.Event = field(default_factory=asyncio.Event)
     gate: asyncio.Event = field(default_factory=asyncio.Event)
@@ -239,23 +239,23 @@ class Held:
             self.finished.set()
 
     def release(self) -> None:
-        """Let it act."""
+        """Forward the held request."""
         self.gate.set()
 
     def lose(self) -> None:
-        """Let it be lost on the way."""
+        """Drop the held request."""
         self.lost = True
         self.gate.set()
 
 
 class Proxy:
-    """The proxy; rules are kept by namespace, and `watchers` see every request before the rules do."""
+    """The fault-injecting proxy. Rules are kept by namespace, and `watchers` see every request before the rules do."""
 
     def __init__(self, access: Access, commands: Commands | None = None) -> None:
         """With `commands`, execs are answered here and not by a kubelet behind the API server."""
         self._commands = commands
         self.tenants: dict[str, str] = {}
-        """The user cluster of a node whose name does not tell it."""
+        """The user cluster of each node whose name does not contain its namespace."""
         self.rules: dict[str, list[Rule]] = {}
         self.watchers: list[Callable[[Call], None]] = []
         self.url = ""
@@ -280,7 +280,7 @@ class Proxy:
     ) -> None:
         if self._runner is not None:  # first: a request that still comes in needs the session
             await self._runner.cleanup()
-        for task in self._answering:  # whoever asked is gone: the runner knows nothing of these any more
+        for task in self._answering:  # their clients are gone, and the runner no longer tracks them
             task.cancel()
         await asyncio.gather(*self._answering, return_exceptions=True)
         if self._session is not None:
@@ -291,14 +291,14 @@ class Proxy:
         return f"{self.url}/{PREFIX}/{activity}"
 
     def send(self, request: web.BaseRequest, call: Call) -> Any:
-        """Pass a request on; an async context manager of the answer."""
+        """Forward a request; returns an async context manager for the response."""
         headers = {name: request.headers[name] for name in PASSED_ON if name in request.headers}
         url = self._access.server + call.path
         return self._client.request(call.method, _verbatim(url), data=call.body or None, headers=headers)
 
     @asynccontextmanager
     async def command(self, call: Call) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Pass an exec on; the frames that come back: a channel and its data."""
+        """Forward an exec, and provide the frames of the response, each a channel and its data."""
         if self._commands is not None:
             pod = call.path.partition("?")[0].split("/")[6]
             running = asyncio.ensure_future(self._commands(call.namespace, pod, command_of(call)))
@@ -339,12 +339,12 @@ class Proxy:
 
 
 def command_of(call: Call) -> list[str]:
-    """The words of an exec."""
+    """Return the command line of an exec request."""
     return [unquote_plus(word) for word in re.findall(r"command=([^&]*)", call.path)]
 
 
 def namespace_of(path: str, body: bytes = b"") -> str:
-    """Whose request it is: a node of the quick tier's user clusters is named after its namespace."""
+    """Return the user cluster of a request; a node of the model backend is named after its namespace."""
     if found := re.match(r"/apis?/[^?]*/namespaces/([^/?]+)", path):
         return found[1].removesuffix("-gke-onprem-mgmt")
     if found := re.match(r"/api/v1/nodes/([^/?]+)", path) or re.search(r"spec\.nodeName%3D([^&]+)", path):
@@ -356,7 +356,7 @@ def namespace_of(path: str, body: bytes = b"") -> str:
 
 
 def _verbatim(url: str) -> URL:
-    """The query is encoded already."""
+    """Keep the query as it is, since it is already encoded."""
     return URL(url, encoded=True)
 
 

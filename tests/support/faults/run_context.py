@@ -37,7 +37,7 @@ LIMITS = {"drain": "PT60S", "rejoin": "PT120S", "hold": "PT30M"}
 
 @dataclass
 class RequestLog:
-    """The requests of the workers for one user cluster, counted by activity, and the commands among them."""
+    """Counts the workers' requests for one user cluster by activity, and records their exec commands."""
 
     wires: tuple[str, ...]
     counts: Counter[str] = field(default_factory=Counter)
@@ -46,7 +46,7 @@ class RequestLog:
     _waking: set[asyncio.Task[None]] = field(default_factory=set)
 
     def add(self, call: Call) -> None:
-        """Count one request, if it is for this user cluster."""
+        """Count a request, if it belongs to this user cluster."""
         if call.namespace not in self.wires:
             return
         self.counts[call.activity] += 1
@@ -68,18 +68,18 @@ class RequestLog:
 
 @dataclass(frozen=True)
 class Place:
-    """Where the user cluster is, and who looks after it."""
+    """The namespace and the nodes of a user cluster, and the task queue of its workers."""
 
     namespace: str = NAMESPACE
     nodes: tuple[str, ...] = NODES
-    """Of its replicas, in their order."""
+    """The nodes of the replicas, by ordinal."""
     queue: str = "replace-etcd"
     wires: tuple[str, ...] = ("", NAMESPACE, *NODES)
-    """The namespaces and nodes by which the proxy knows its requests."""
+    """The namespaces and nodes to which the proxy assigns the user cluster's requests."""
 
     @property
     def workflow_id(self) -> str:
-        """The id of its replacement."""
+        """The workflow id of the user cluster's replacement."""
         return f"replace-etcd.{self.namespace}"
 
     def node_of(self, replica: str) -> str:
@@ -109,7 +109,7 @@ class RunContext:
         self.replica = ""
         self.request: Params = {}
         self.is_as_new = False
-        """Whether another member may fail here, once this run is over."""
+        """Whether the user cluster can be reused after this run."""
 
     def __enter__(self) -> Self:
         self.proxy.watchers.append(self.requests.add)
@@ -137,7 +137,7 @@ class RunContext:
         return str(handle.first_execution_run_id)
 
     async def record(self) -> Record | None:
-        """The record, as it stands."""
+        """Read the record; None if there is none."""
         found = await self.kube.find("configmaps", RECORD, self.place.namespace)
         return Record.from_data(found["data"]) if found else None
 

@@ -1,10 +1,10 @@
-"""From a seed to a schedule: which replacement is run, and what is done to it when. Pure: a seed is its own replay.
+"""Derives a schedule from a seed: the replacement to run, and the faults to inject. The same seed replays it.
 
-A seed determines the failed replica, how it is broken, the options, and two to five faults with their moments, not how
-processes interleave. What a schedule may hold is what the product can be asked to survive: one survivor is hurt at a
-time and not for good, because no procedure keeps a lost quorum; none is killed on etcd 3.5.1, which is known to corrupt
-data then; no change is delayed for more than 15 s, the time limit of a request; somebody's kubectl restarts no
-survivor, and everything is lifted in the end.
+A seed determines the failed replica, its damage, the options, and two to five faults with their moments, but not how
+processes interleave. A schedule contains only what the product is expected to survive. One survivor at a time is
+disturbed, and only temporarily, because no procedure can handle a lost quorum. No survivor is killed on etcd 3.5.1,
+which is known to corrupt data then. No change is delayed for more than 15 s, the timeout of a request. Manual kubectl
+commands restart no survivor. Every fault is lifted in the end.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ DAMAGES: tuple[Damage, ...] = ("corrupt-wal", "corrupt-db", "wipe", "hang")
 
 @dataclass(frozen=True)
 class Moment:
-    """When a step makes its n-th request to the API server, and a little later; or so long after the start."""
+    """A point in a run: a delay after a step's n-th request to the API server, or after the start."""
 
     step: str | None = None
     request: int = 1
@@ -69,7 +69,7 @@ class Moment:
 
 @dataclass(frozen=True)
 class Fault:
-    """Something that is done to the scene, and for how long it lasts."""
+    """A fault to inject, with its duration and parameters."""
 
     kind: str
     seconds: float = 0.0
@@ -83,7 +83,7 @@ class Fault:
 
 @dataclass(frozen=True)
 class Schedule:
-    """One run of the explorer, whole."""
+    """The complete description of one run of the explorer."""
 
     seed: int
     replica: str
@@ -94,7 +94,7 @@ class Schedule:
 
     @property
     def survivors(self) -> list[str]:
-        """The replicas that nobody broke."""
+        """The replicas other than the failed one."""
         return [name for name in REPLICAS if name != self.replica]
 
     def __str__(self) -> str:
@@ -142,7 +142,7 @@ def _during(draw: _Draw, steps: tuple[str, ...]) -> Moment:
 
 
 def _lasting(kind: str, least: float, most: float, **choices: tuple[Any, ...]) -> Make:
-    """A fault that is lifted by itself after a while."""
+    """Draw a fault that is lifted after a while."""
 
     def make(draw: _Draw) -> tuple[Moment, Fault]:
         params = {name: draw.one_of(values) for name, values in choices.items()}
@@ -152,7 +152,7 @@ def _lasting(kind: str, least: float, most: float, **choices: tuple[Any, ...]) -
 
 
 def _of_the_victim(kind: str, least: float, most: float) -> Make:
-    """A survivor is hurt: in one schedule always the same one."""
+    """Draw a fault of a survivor; all such faults of one schedule affect the same survivor."""
 
     def make(draw: _Draw) -> tuple[Moment, Fault]:
         return _anywhere(draw), Fault(kind, draw.seconds(least, most), {"replica": draw.victim})
@@ -184,13 +184,13 @@ def _wire(kind: str, **choices: tuple[Any, ...]) -> Make:
 
 
 def _late(draw: _Draw) -> tuple[Moment, Fault]:
-    """One change of a step is held on its way, and acts when its sender may have given it up."""
+    """Draw a delay of one of a step's changes, which takes effect when its sender may have given up."""
     step = draw.one_of(STEPS[1:])
     return Moment(step), Fault("late-request", draw.seconds(3, 15), {"step": step, "nth": draw.number(1, 3)})
 
 
 def _early(kind: str) -> Make:
-    """What would harm by itself after the removal is done before it."""
+    """Draw a fault before the removal, because it would do harm by itself afterwards."""
 
     def make(draw: _Draw) -> tuple[Moment, Fault]:
         return _during(draw, UNTIL_THE_EVICTION), Fault(kind)
@@ -237,11 +237,11 @@ SHARED = (
     *("temporal-kill", "temporal-pause", "api-kill", "api-pause", "agent-stop", "agent-freeze"),
     *("survivor-cut", "partition"),
 )
-"""What would be done to every user cluster of an admin cluster, and to links, which a model of etcd has not."""
+"""The faults that affect all user clusters of an admin cluster, or network links, which the model lacks."""
 
 
 def schedule_of(seed: int, *, without: Sequence[str] = (), replicas: Sequence[str] = REPLICAS) -> Schedule:
-    """The schedule of a seed, without some kinds of faults; one of `replicas` fails."""
+    """Return the schedule of a seed, without some kinds of faults; one of `replicas` fails."""
     draw = _Draw(seed, replicas)
     kinds = [kind for kind in KINDS if kind not in without]
     damage = draw.one_of(DAMAGES)
@@ -252,7 +252,7 @@ def schedule_of(seed: int, *, without: Sequence[str] = (), replicas: Sequence[st
 
 
 def _request(draw: _Draw) -> Params:
-    """What differs from the defaults."""
+    """Draw the fields of the request that differ from the defaults."""
     choices: dict[str, tuple[Any, ...]] = {
         "pod_disruption_budget": (None, None, "keep"),
         "drain": (None, None, "replica"),

@@ -1,7 +1,7 @@
-"""A user cluster for the quick tier: the objects that a replacement meets, many of them in one admin cluster.
+"""Creates the Kubernetes objects of a user cluster on the model backend, which has many user clusters.
 
-The node of the failed replica belongs to one user cluster alone, since it is cordoned and drained; the survivors of
-all share another.
+The node of the failed replica belongs to one user cluster alone, since it is cordoned and drained. The survivors of
+all user clusters share another node.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from lab.kube_client import Json, KubeClient
 from lab.nodes.node_object import node as node_object
 from lab.nodes.node_object import status as node_status
 from replace_etcd.models.record import Record
-from tests.support.faults.judge import Listed, Look, Pod
+from tests.support.faults.judge import ClusterState, Listed, Pod
 
 OWN = "replace-etcd/"
 FLAG = "--initial-cluster-state="
@@ -35,17 +35,17 @@ def node_of(namespace: str, replica: str) -> str:
 
 
 def other_node_of(namespace: str) -> str:
-    """The node that the failed replica's volume can move to, once it is there."""
+    """The second node to which the failed replica's volume can move, if that node exists."""
     return f"{namespace}.other"
 
 
 def node_with_spare_disk(namespace: str) -> str:
-    """The node that has a volume for the failed replica, if its own cannot move."""
+    """The node that has a spare volume for the failed replica, for when the replica's own volume cannot move."""
     return f"{namespace}.spare"
 
 
 async def let_node_die(client: KubeClient, namespace: str, *, lost_disk: bool = False) -> str:
-    """Let the node of the failed replica be silent; return the one that it can go to."""
+    """Make the failed replica's node stop reporting; return the node to which the replica can move."""
     other = node_with_spare_disk(namespace) if lost_disk else other_node_of(namespace)
     await make_node(client, other, **{CLUSTER_NAME: namespace})
     if lost_disk:
@@ -58,7 +58,7 @@ async def let_node_die(client: KubeClient, namespace: str, *, lost_disk: bool = 
 
 
 async def make_node(client: KubeClient, name: str, **labels: str) -> None:
-    """A Ready node."""
+    """Create a Ready node."""
     await client.create("nodes", node_object(name, labels) | {"status": node_status("127.0.0.1")})
 
 
@@ -69,7 +69,7 @@ async def create(
     pod_management: str,
     initial_cluster: str = "",
 ) -> None:
-    """Create it all; the StatefulSet comes after what its pods need."""
+    """Create all objects of a user cluster; the StatefulSet is created after the objects that its pods need."""
     await client.create("namespaces", {"metadata": {"name": namespace}})
     secret = {"metadata": {"name": SECRET}, "data": {k: _encoded(v) for k, v in certificates.items()}}
     await asyncio.gather(
@@ -89,7 +89,7 @@ async def create(
 
 
 def stateful_set(pod_management: str) -> Json:
-    """The vendor's StatefulSet, held to its nodes by its volumes alone."""
+    """The vendor's StatefulSet; only its volumes bind its pods to their nodes."""
     made = fixture.etcd(pod_management, [])
     spec = made["spec"]["template"]["spec"]
     del spec["affinity"], spec["nodeSelector"]
@@ -123,7 +123,7 @@ def _disk(name: str, nodes: list[str], storage_class: str = "") -> Json:
 
 
 def _tenant(namespace: str) -> Json:
-    """A pod beside the failed one, for the drain to evict."""
+    """A pod of another tenant on the failed replica's node, for the drain to evict."""
     labels = {"app": "tenant"}
     pod = {
         "nodeSelector": {"kubernetes.io/hostname": node_of(namespace, FAILED)},
@@ -141,7 +141,7 @@ def _tenant(namespace: str) -> Json:
 
 
 async def until_counted(client: KubeClient, namespace: str, healthy: int) -> None:
-    """Wait until the budget's controller has counted so many healthy pods."""
+    """Wait until the status of the PDB counts this many healthy pods."""
     while True:
         budget = await client.get("poddisruptionbudgets", DISRUPTION_BUDGET, namespace)
         if budget.get("status", {}).get("currentHealthy") == healthy:
@@ -151,8 +151,8 @@ async def until_counted(client: KubeClient, namespace: str, healthy: int) -> Non
 
 async def look(
     client: KubeClient, namespace: str, node_name: str, members: Collection[Listed], on_disk: Collection[str]
-) -> Look:
-    """Everything that a replacement touches, as the API shows it now."""
+) -> ClusterState:
+    """Read the current state of everything that a replacement touches."""
     stateful_set, budget, pods, node, record = await asyncio.gather(
         client.get("statefulsets", STATEFUL_SET, namespace),
         client.find("poddisruptionbudgets", DISRUPTION_BUDGET, namespace),
@@ -161,7 +161,7 @@ async def look(
         client.find("configmaps", RECORD, namespace),
     )
     found = [("node", node), ("StatefulSet", stateful_set), ("budget", budget or {"metadata": {}})]
-    return Look(
+    return ClusterState(
         budget=budget["spec"] if budget else None,
         flag=flag_in(stateful_set["spec"]["template"]["spec"]),
         strategy=stateful_set["spec"]["updateStrategy"],
@@ -181,19 +181,19 @@ async def look(
 
 
 def flag_in(spec: Json) -> str:
-    """The value of the flag in a pod's, or the template's, own arguments."""
+    """Return the value of `--initial-cluster-state` in the arguments of a pod or a pod template."""
     (container,) = (item for item in spec["containers"] if item["name"] == CONTAINER)
     return next(str(word).removeprefix(FLAG) for word in container["args"] if word.startswith(FLAG))
 
 
 def is_ready(pod: Json) -> bool:
-    """The Ready condition."""
+    """Whether the object's Ready condition is true."""
     conditions = pod.get("status", {}).get("conditions", ())
     return any(entry["type"] == "Ready" and entry["status"] == "True" for entry in conditions)
 
 
 def reason_in(record: Json | None) -> str | None:
-    """The reason in the record's ConfigMap; None where there is none."""
+    """Return the reason in the record's ConfigMap; None if there is no record."""
     if record is None:
         return None
     return Record.from_data(record["data"]).reason

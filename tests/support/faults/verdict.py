@@ -1,7 +1,7 @@
-"""The verdict on one run: the judge of the matrix on how it ended, and what had to hold all the way. Pure.
+"""The verdict on one run: the fault matrix's judge for the final state, plus invariants for the states in between.
 
-Of the faults it knows two things only, both by name and from the story: which survivors were killed, since their
-containers were restarted by that and not by us, and whether somebody's kubectl took the budget or the record away.
+The functions are pure. They know only two things about the faults (`Excuses`): which survivors were killed, since the
+kill restarted their containers, and whether a manual kubectl command deleted the PDB or the record.
 """
 
 from __future__ import annotations
@@ -18,38 +18,40 @@ from tests.support.faults.observations import Observations, Sample
 
 @dataclass(frozen=True)
 class Excuses:
-    """What was done to the scene that looks like harm and is none of ours."""
+    """Injected faults whose effects look like harm, but are not caused by the product."""
 
     killed: frozenset[str] = frozenset()
     budget_deleted: bool = False
     budget_lost: bool = False
-    """It was deleted before anybody had a backup, or once it was restored: nobody can be asked to bring it back."""
+    """The PDB was deleted before its backup or after its restoration, so the product cannot restore it."""
 
 
 def verdict(story: Story, observations: Observations, excuses: Excuses, *, keeps_budget: bool) -> list[str]:
-    """Everything that is wrong; an empty list is a clean run."""
+    """Return every violation; an empty list means that the run passed."""
     forgiven = replace(story, sightings=without_kills(story.sightings, excuses.killed))
     if excuses.budget_lost and story.after.budget is None:
         forgiven = replace(forgiven, before=replace(story.before, budget=None))
     return [
         *judge(forgiven),
-        *_all_the_way(observations.samples, story, excuses, keeps_budget),
+        *_check_samples(observations.samples, story, excuses, keeps_budget),
         *one_at_a_time(observations),
     ]
 
 
 def ending(story_members: Collection[str], pinned: str) -> Outcome:
-    """How the world ended, whatever anybody says: the failed member is there still, or it was replaced."""
+    """Derive the outcome from the cluster, not from the result: the failed member is still listed, or was replaced."""
     return Outcome.ROLLED_BACK if pinned in story_members else Outcome.REPLACED
 
 
 def without_kills(sightings: Collection[Sighting], killed: Collection[str]) -> tuple[Sighting, ...]:
-    """A killed survivor's containers were restarted by the kill; that its pod stays the same one still counts."""
+    """Ignore the container restarts of killed survivors; their pods must still be the same."""
     return tuple(replace(seen, restarts=0) if seen.pod in killed else seen for seen in sightings)
 
 
-def _all_the_way(samples: list[Sample], story: Story, excuses: Excuses, keeps_budget: bool) -> Iterator[str]:
-    """The first breach of each rule is told."""
+def _check_samples(
+    samples: list[Sample], story: Story, excuses: Excuses, keeps_budget: bool
+) -> Iterator[str]:
+    """Check the invariants on every sample, and report the first violation of each."""
     wanted = len(story.before.members)
     rules: dict[str, Callable[[Sample], bool]] = {
         "a survivor is no member": lambda sample: bool(sample.members) and not _survivors_stay(sample, story),
@@ -73,7 +75,10 @@ def _all_the_way(samples: list[Sample], story: Story, excuses: Excuses, keeps_bu
 
 
 def _removed(sample: Sample, story: Story) -> bool:
-    """The list is of after the look at the template, so that it can only have come nearer to being whole."""
+    """Check a sample for the removal.
+
+    Its member list was read after the template, so the list can only be more recent.
+    """
     return bool(sample.members) and all(member.id != story.pinned for member in sample.members)
 
 
@@ -87,9 +92,9 @@ def _survivors_stay(sample: Sample, story: Story) -> bool:
 
 
 def one_at_a_time(observations: Observations) -> Iterator[str]:
-    """Nobody takes the record, under whatever name, while an attempt may still send changes.
+    """Check that nobody takes the record while an attempt may still send changes.
 
-    It may give the record up, and the next order takes it at once from a step that has ended with a result.
+    An attempt may release the record, and the next step may take it at once from a step that has ended with a result.
     """
     for one, other in pairwise(observations.entries):
         taken = one.uid == other.uid and other.attempt not in ("", one.attempt)

@@ -1,7 +1,7 @@
-"""The worker for the fault matrix: `worker.py` as it is deployed, but each activity's requests tell its name.
+"""Runs `worker.py` as it is deployed, except that each request to the API server names its activity.
 
-Every activity gets a client of its own whose server address names it, so that the proxy knows whose request it
-breaks. Nothing of the product knows of it.
+Each activity gets its own client, whose server address contains the activity's name, so that the proxy can select its
+requests. The product is not changed for this.
 
 Run: `python -m tests.support.faults.worker_process PROXY_URL [hurry]`.
 """
@@ -31,15 +31,15 @@ HURRY = 3
 
 
 def connected(address: str) -> KubernetesCluster:
-    """The product's client, at an address without TLS."""
+    """Return the product's Kubernetes client for an address without TLS."""
     configuration = Configuration()
     configuration.host = address
-    configuration.verify_ssl = False  # nothing to verify: saves the reading of the machine's authorities
+    configuration.verify_ssl = False  # there is no TLS, and this saves loading the CA certificates
     return KubernetesCluster(configuration)
 
 
 class ClusterOfEach:
-    """An `AdminCluster` that is another one inside each activity."""
+    """An `AdminCluster` that delegates to a separate client for each activity."""
 
     def __init__(self, proxy: str) -> None:
         self._proxy = proxy
@@ -58,9 +58,9 @@ class ClusterOfEach:
 
 
 def hurry() -> None:
-    """Let the times that fencing waits out pass three times as fast, in the proportions that they have.
+    """Divide the timeouts that fencing waits for by three, which keeps their proportions.
 
-    What a run loses with its worker it hears of earlier, too.
+    The heartbeat timeout is shortened too, so that a run detects a lost worker sooner.
     """
     fence.LEASE /= HURRY
     fence.LEFT_FOR_A_CHANGE /= HURRY
@@ -73,7 +73,7 @@ def hurry() -> None:
 
 
 def main(proxy: str, *options: str) -> int:
-    """`worker.main`, with other hands."""
+    """Run `worker.main` with a separate Kubernetes client for each activity."""
     if "hurry" in options:
         hurry()
     clusters = ClusterOfEach(proxy)

@@ -1,1 +1,1 @@
-"""For tests on the lab's control planes and nodes."""
+"""Clients and fixtures for tests on the lab's control planes and nodes."""

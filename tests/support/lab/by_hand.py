@@ -1,4 +1,4 @@
-"""The operation as a person does it: kubectl against a lab, one command after another."""
+"""The commands with which a person replaces a member by hand: kubectl against a lab."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Kubectl:
         return await self._run([str(self._program), *where, *words], feed or "", within, {})
 
     async def script(self, path: Path, manifest: dict[str, Any], within: float = 180, **names: str) -> str:
-        """Run a script whose `kubectl` is this one; the utility Pod's manifest is a file to it."""
+        """Run a shell script with this `kubectl`; the utility Pod's manifest is available to the script as a file."""
         file = self._kubeconfig.with_name("utility-pod.json")
         file.write_text(json.dumps(manifest | {"metadata": manifest["metadata"] | {"namespace": NAMESPACE}}))
         names |= {"KUBECONFIG": str(self._kubeconfig), "UTILITY_MANIFEST": str(file)}
@@ -72,13 +72,13 @@ class Kubectl:
         return await self("exec", pod, f"--container={CONTAINER}", "--", *ETCDCTL, *words)
 
     async def member_ids(self, pod: str) -> dict[str, str]:
-        """Every listed member's hexadecimal id by its name."""
+        """Return the hexadecimal id of each listed member, by name."""
         lines = (await self.etcdctl(pod, "member", "list")).splitlines()
         rows = [[word.strip() for word in line.split(",")] for line in lines]
         return {row[2]: row[0] for row in rows}
 
     async def evict(self, pod: str, grace: int) -> None:
-        """Post an Eviction; kubectl has no command for a single one."""
+        """Post an Eviction, since kubectl has no command that evicts a single pod."""
         body = {
             "apiVersion": "policy/v1",
             "kind": "Eviction",

@@ -1,8 +1,7 @@
-"""One control plane of each kind for the whole folder, and a namespace for each test.
+"""Fixtures: one control plane of each kind for a whole test folder, and a namespace for each test.
 
-Every test here states what a user of the API sees, and runs on both: what the simulated control plane claims is
-checked against the real one. The control planes run directly on the host's loopback; there are no nodes but those
-that a test makes up.
+Each test states what a client of the API sees, and runs on both kinds, so the simulated control plane is checked
+against the real one. The control planes run on the host's loopback. The only nodes are those that a test creates.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ def make_control_plane(
     node_grace: int | None = None,
     audit_log: Path | None = None,
 ) -> RealControlPlane | SimulatedControlPlane:
-    """Make a control plane of either kind, not started; `node_grace` shortens its patience with silent nodes."""
+    """Create a control plane of either kind, not started; `node_grace` is the grace period for silent nodes."""
     if kind == "simulated":
         grace = node_grace or NODE_GRACE
         return SimulatedControlPlane(directory, pki, node_grace=grace, audit_log=audit_log)
@@ -67,7 +66,7 @@ def make_control_plane(
 def run_control_plane(
     kind: str, directory: Path, pki: AdminPki, *, node_grace: int | None = None
 ) -> Iterator[ControlPlane]:
-    """Run a control plane in a loop of its own: the tests' loops come and go."""
+    """Run a control plane in its own event loop, since each test has a new loop."""
     made = make_control_plane(kind, directory, pki, node_grace=node_grace)
     with asyncio.Runner() as runner:
         runner.run(made.start())
@@ -86,7 +85,7 @@ async def client(control_plane: ControlPlane) -> AsyncIterator[KubeClient]:
 
 @pytest.fixture
 async def scratch(client: KubeClient, request: pytest.FixtureRequest) -> AsyncIterator[ScratchNamespace]:
-    """A namespace of the test's own, and what it makes up in it; nodes and volumes go when it ends."""
+    """A namespace for one test. It is deleted when the test ends, with the test's nodes and volumes."""
     name = re.sub(r"[^a-z0-9]+", "-", request.node.name.lower())[:40].strip("-")
     made = ScratchNamespace(client, await _free_namespace(client, name))
     yield made
@@ -101,6 +100,6 @@ async def _free_namespace(client: KubeClient, name: str) -> str:
 
 @pytest.fixture
 async def kubelet(scratch: ScratchNamespace) -> AsyncIterator[Kubelet]:
-    """Something that makes the namespace's pods run and end, as a kubelet reports it."""
+    """A fake kubelet that reports the pods of the test's namespace as running, and confirms their deletion."""
     async with Kubelet(scratch.client, scratch.namespace) as running:
         yield running

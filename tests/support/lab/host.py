@@ -1,4 +1,4 @@
-"""What the host shows of a lab: processes, mounts and links. OWNER is a program that runs a lab until it is killed."""
+"""Reads a lab's processes, mounts and links from the host. OWNER is a program that runs a lab until it is killed."""
 
 import os
 from pathlib import Path
@@ -28,12 +28,12 @@ def descendants(pid: int) -> set[int]:
 
 
 def every_process() -> set[int]:
-    """The pids that the host knows now."""
+    """Return the ids of all processes on the host."""
     return {int(name) for name in os.listdir("/proc") if name.isdigit()}
 
 
 def mounted(directory: Path) -> bool:
-    """Whether the host has a mount there."""
+    """Whether the path is a mount point on the host."""
     return str(directory) in Path("/proc/self/mountinfo").read_text()
 
 

@@ -15,11 +15,11 @@ PATIENCE = 60.0
 
 
 class KubectlError(Exception):
-    """kubectl ended with an error; the text is what it said."""
+    """kubectl failed; the message is its output."""
 
 
 class Kubectl:
-    """kubectl as the administrator, in one namespace, or (none) where its arguments say."""
+    """Runs kubectl as the administrator, in a given namespace or else in the namespace that its arguments name."""
 
     def __init__(self, kubeconfig: Path, namespace: str, home: Path) -> None:
         where = [f"--namespace={namespace}"] if namespace else []
@@ -31,7 +31,7 @@ class Kubectl:
         }
 
     async def __call__(self, *words: str, feed: str = "", **environment: str) -> str:
-        """Run it, and return what it printed."""
+        """Run kubectl, and return its output."""
         process = await asyncio.create_subprocess_exec(
             control_plane_folder() / "kubectl",
             *self._arguments,

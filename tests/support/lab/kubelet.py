@@ -1,7 +1,7 @@
-"""A kubelet without processes: it says of pods that they run and are ready, and confirms their deletion.
+"""A fake kubelet without processes: it reports pods as running and Ready, and confirms their deletion.
 
-What it says is up to the test (`unready`, `hung`), which is how tests/lab plays a failed member: the API server and
-the controllers cannot tell the difference. The same one serves both control planes.
+A test changes the reports (`unready`, `hung`) to imitate a failed member; the API server and the controllers see no
+difference. It works with both control planes.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ Json = dict[str, Any]
 
 
 class Kubelet:
-    """Reports on the pods of one namespace that have a node."""
+    """Reports the status of the scheduled pods of one namespace."""
 
     def __init__(self, client: KubeClient, namespace: str) -> None:
         self.unready: set[str] = set()
-        """Names of pods that run and are not Ready; change it with `report`."""
+        """Names of pods that run but are not Ready; call `report` after a change."""
         self.hung: set[str] = set()
-        """Names of pods whose processes do not end when asked."""
+        """Names of pods whose processes do not stop when the pod is deleted."""
         self._client = client
         self._namespace = namespace
         self._task: asyncio.Task[None] | None = None
@@ -41,19 +41,19 @@ class Kubelet:
             await asyncio.gather(self._task, return_exceptions=True)
 
     async def fail(self, name: str) -> None:
-        """Let a pod lose Ready, and not regain it under this name until `heal`."""
+        """Report every pod with this name as not Ready, until `heal`."""
         async with self._one_at_a_time:
             self.unready.add(name)
             await self._report(name, ready=False)
 
     async def heal(self, name: str) -> None:
-        """Let a pod be Ready again."""
+        """Report a pod as Ready again."""
         async with self._one_at_a_time:
             self.unready.discard(name)
             await self._report(name, ready=True)
 
     async def let_go(self, name: str) -> None:
-        """End the processes of a pod of `hung` after all; it must be on its way out."""
+        """Let a pod in `hung` stop after all; the pod must be terminating."""
         async with self._one_at_a_time:
             pod = await self._client.get("pods", name, self._namespace)
             self.hung.discard(name)

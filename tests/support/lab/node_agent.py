@@ -1,7 +1,7 @@
-"""The exec and log endpoints of a kubelet, in a few lines: commands run as plain processes, over a WebSocket.
+"""A minimal version of a kubelet's exec and log endpoints: commands run as plain processes, over a WebSocket.
 
-It speaks the channels of `v4.channel.k8s.io` and `v5.channel.k8s.io`. The lab's own node agent is larger and has tests
-of its own; here it is enough that both API servers proxy to the same thing.
+It speaks `v4.channel.k8s.io` and `v5.channel.k8s.io`. The lab's own node agent is larger and has its own tests; this
+one only gives both API servers the same endpoint to proxy to.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 
 
 class NodeAgent:
-    """Serves exec for every pod on 127.0.0.1, to the API server's certificate only."""
+    """Serves exec for every pod on 127.0.0.1, and accepts only the API server's certificate."""
 
     def __init__(self, pki: AdminPki) -> None:
         pair = pki.node("node-agent", "127.0.0.1")

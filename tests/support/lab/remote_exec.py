@@ -1,4 +1,4 @@
-"""Exec through the API server as any client does it: a WebSocket with channels."""
+"""A plain client for exec through the API server: a WebSocket with channels."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STDOUT, STDERR, STATUS = 1, 2, 3
 
 @dataclass
 class Result:
-    """What a command said, and the Status that ended it; None if the connection ended without one."""
+    """A command's output and its final Status, which is None if the connection ended without one."""
 
     stdout: str = ""
     stderr: str = ""
@@ -46,7 +46,7 @@ async def session(
     stdin: bool = False,
     tty: bool = False,
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-    """An exec whose messages are read by the caller."""
+    """Open an exec whose messages the caller reads."""
     query = [("container", container), ("stdout", "true"), ("stderr", "false" if tty else "true")]
     query += [("tty", "true")] if tty else []
     query += [("stdin", "true")] if stdin else []

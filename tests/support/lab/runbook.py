@@ -1,4 +1,4 @@
-"""The runbook by hand: as it is written, and in the order of docs/contract.md."""
+"""Carries out the runbook by hand, both as it is written and in the order of docs/contract.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FLAG = "--initial-cluster-state="
 
 
 class ByHand:
-    """One replacement, step by step; each method is one step of a person."""
+    """One manual replacement; each method is one step that a person takes."""
 
     def __init__(self, kubectl: Kubectl, replica: str) -> None:
         self.kubectl = kubectl
@@ -38,7 +38,7 @@ class ByHand:
         )
 
     async def remove_member(self) -> None:
-        """List the members, find the failed one's id, remove it; again while a rollout is restarting them."""
+        """Find the failed member's id and remove the member; retry while a rollout restarts the members."""
 
         async def removed() -> bool:
             try:
@@ -46,14 +46,14 @@ class ByHand:
                 await self.kubectl.etcdctl(self.survivor, "member", "remove", identifier)
             except KubectlFailed:
                 return False
-            except KeyError:  # the answer of an earlier try was lost, the removal was not
+            except KeyError:  # an earlier attempt removed the member, but its response was lost
                 return True
             return True
 
         await until(removed)
 
     async def add_member(self) -> None:
-        """What the runbook leaves out; refused for some seconds after the removal."""
+        """Add the new member, which the runbook omits. etcd refuses this for some seconds after the removal."""
         peer = f"https://{self.replica}.{SERVICE}:2380"
 
         async def added() -> bool:
@@ -68,7 +68,7 @@ class ByHand:
         await until(added)
 
     async def create_utility_pod(self) -> None:
-        """Create it and wait until it is Ready."""
+        """Create the utility Pod, and wait until it is Ready."""
         manifest = json.dumps(utility_pod(self.ordinal, self.node))
         await self.kubectl("apply", "--filename=-", feed=manifest)
         await self.kubectl(
@@ -82,7 +82,7 @@ class ByHand:
         await self.kubectl("delete", "pod", pod)
 
     async def started_and_ready(self) -> None:
-        """Until the member is started, healthy, and its pod Ready."""
+        """Wait until the member is started and healthy, and its pod is Ready."""
 
         async def healthy() -> bool:
             try:
@@ -95,7 +95,7 @@ class ByHand:
         await until(healthy)
 
     async def check_the_pod(self) -> None:
-        """A person looks whether it comes up before going on: until it has failed."""
+        """Watch the pod until it has failed, as a person would check whether it starts before going on."""
 
         async def failed() -> bool:
             pod = await self.kubectl.get("pod", self.replica)
@@ -104,7 +104,7 @@ class ByHand:
         await until(failed)
 
     async def as_the_contract_says(self) -> None:
-        """The order that restarts no healthy member."""
+        """Run the steps in the order of docs/contract.md, which restarts no healthy member."""
         kubectl = self.kubectl
         backup = await kubectl("get", "poddisruptionbudget", "kube-etcd-pdb", "--output=yaml")
         await kubectl("delete", "poddisruptionbudget", "kube-etcd-pdb")
@@ -130,7 +130,7 @@ class ByHand:
         await kubectl("apply", "--filename=-", feed=backup)
 
     async def as_it_is_written(self) -> None:
-        """The eleven steps, without the member add and the waits that the runbook leaves out: `runbook.sh`."""
+        """Run `runbook.sh`: the runbook's eleven steps as written, so without `member add` and without waits."""
         await self.kubectl.script(
             SCRIPT,
             utility_pod(self.ordinal, self.node),

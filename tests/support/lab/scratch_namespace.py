@@ -1,4 +1,4 @@
-"""What a test makes up in its namespace, and waiting for what becomes of it."""
+"""A Kubernetes client for one test's namespace: it creates objects there and waits for their state."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _numbers = itertools.count()
 
 
 class ScratchNamespace:
-    """One namespace, and the nodes and volumes that belong to it by name."""
+    """One test's namespace, and the nodes and volumes that the test has created."""
 
     def __init__(self, client: KubeClient, namespace: str) -> None:
         self.client = client
@@ -29,15 +29,15 @@ class ScratchNamespace:
         self._cluster_wide: list[tuple[str, str]] = []
 
     def unique(self, name: str) -> str:
-        """A name for something that has no namespace."""
+        """Return a unique name for a cluster-scoped object."""
         return f"{name}-{self.namespace[-5:]}-{next(_numbers)}"
 
     def own(self, resource: str, name: str) -> None:
-        """Remove something that has no namespace when the test ends."""
+        """Register a cluster-scoped object for deletion when the test ends."""
         self._cluster_wide.append((resource, name))
 
     async def remove(self) -> None:
-        """Leave nothing that the next test could trip over."""
+        """Delete the namespace, its pods and the registered cluster-scoped objects."""
         for pod in await self.client.list("pods", self.namespace):
             await self._delete("pods", pod["metadata"]["name"], self.namespace, gracePeriodSeconds="0")
         await self._delete("namespaces", self.namespace)
@@ -58,7 +58,7 @@ class ScratchNamespace:
         return await self.client.create(resource, body, self.namespace)
 
     async def pod(self, name: str = "p", **spec: Any) -> Json:
-        """Create a pod; with `nodeName` it needs no scheduler, and no such node either."""
+        """Create a pod; with `nodeName` it needs no scheduler, and the node need not exist."""
         return await self.create("pods", {"metadata": pod_metadata(name, spec), "spec": pod_spec(**spec)})
 
     async def stateful_set(self, name: str = "etcd", replicas: int = 3, **spec: Any) -> Json:
@@ -71,7 +71,10 @@ class ScratchNamespace:
         )
 
     async def daemon_set(self, name: str) -> Json:
-        """A DaemonSet that no controller fills: the lab makes its pods by hand, on both control planes."""
+        """Create a DaemonSet for which no controller creates pods.
+
+        Use `daemon_pod` for them, on both control planes.
+        """
         labels = {"app": name}
         template = {"metadata": {"labels": labels}, "spec": pod_spec()}
         spec = {"selector": {"matchLabels": labels}, "template": template}
@@ -91,7 +94,7 @@ class ScratchNamespace:
         return await self.create("pods", {"metadata": body, "spec": pod_spec(nodeName=node)})
 
     async def node(self, name: str = "node", *, ready: bool = True) -> str:
-        """Create a node that says whether it is ready, as a kubelet does, and wait until it is believed."""
+        """Create a node that reports its Ready condition as a kubelet does, and wait until that takes effect."""
         full = self.unique(name)
         self.own("nodes", full)
         labels = {"kubernetes.io/hostname": full, "test": self.namespace}
@@ -111,7 +114,7 @@ class ScratchNamespace:
         return {"nodeSelector": {"test": self.namespace}}
 
     def claim(self, name: str, kind: str = "", modes: Sequence[str] = ("ReadWriteOnce",)) -> Json:
-        """A claim for a gigabyte."""
+        """Return a claim for one gigabyte."""
         requests = {"requests": {"storage": "1Gi"}}
         spec = {"accessModes": list(modes), "resources": requests, "storageClassName": kind}
         return {"metadata": {"name": name}, "spec": spec}
@@ -158,7 +161,7 @@ class ScratchNamespace:
         namespace: str | None = None,
         within: float = PATIENCE,
     ) -> Json:
-        """Wait until something is true of one object, and return the object."""
+        """Wait until a condition holds for one object, and return the object."""
         where = self.namespace if namespace is None else namespace
         last: Json = {}
         try:
@@ -176,7 +179,7 @@ class ScratchNamespace:
     async def until_gone(
         self, resource: str, name: str, uid: str, *, namespace: str | None = None, within: float = PATIENCE
     ) -> None:
-        """Wait until this very object is gone."""
+        """Wait until the object with this UID is gone."""
         where = self.namespace if namespace is None else namespace
         async with asyncio.timeout(within):
             found = await self.client.find(resource, name, where)
@@ -195,7 +198,7 @@ class ScratchNamespace:
     async def until_pods(
         self, holds: Callable[[dict[str, Json]], bool], within: float = PATIENCE
     ) -> dict[str, Json]:
-        """Wait until something is true of all pods of the namespace, by name."""
+        """Wait until a condition holds for the pods of the namespace, given by name."""
         pods: dict[str, Json] = {}
         try:
             async with asyncio.timeout(within):
@@ -212,7 +215,7 @@ class ScratchNamespace:
         raise AssertionError(f"the pods did not come to it within {within:.0f} s: {summary(pods)}")
 
     async def running_set(self, **spec: Any) -> dict[str, Json]:
-        """Create a StatefulSet of three and wait until they are Ready and counted."""
+        """Create a StatefulSet with three replicas, and wait until they are Ready and counted."""
         await self.stateful_set(**spec)
         await self.until(lambda sts: sts["status"].get("readyReplicas") == 3, "statefulsets", "etcd")
         return await self.settled()
@@ -224,10 +227,9 @@ class ScratchNamespace:
         return pods[name]
 
     async def until_replaced_with(self, flag: str, name: str, before: dict[str, Json]) -> None:
-        """Wait until another pod has this name, and this flag.
+        """Wait until another pod has this name and this flag.
 
-        Where the StatefulSet controller has not yet seen its own status, it may make the pod with the old flag first,
-        and replace it again.
+        If the StatefulSet controller has not yet seen its own status, it may first create the pod with the old flag.
         """
         old = uid_of(before[name])
         await self.until_pods(
@@ -235,7 +237,7 @@ class ScratchNamespace:
         )
 
     async def set_flag(self, value: str, strategy: Json | None = None) -> Json:
-        """Edit the flag as the operation does, by a JSON patch, with the update strategy in the same patch."""
+        """Set the flag as a replacement does: by a JSON patch that also sets the update strategy."""
         path = "/spec/template/spec/containers/0/args/0"
         patch: list[Json] = [{"op": "replace", "path": path, "value": f"--initial-cluster-state={value}"}]
         if strategy is not None:
@@ -252,9 +254,9 @@ class ScratchNamespace:
         raise AssertionError(f"no event {reason}")
 
     async def settled(self, name: str = "etcd") -> dict[str, Json]:
-        """Let the StatefulSet controller look at all that has happened; then return the pods by name.
+        """Wait until the StatefulSet controller has processed all changes; then return the pods by name.
 
-        Twice it is given an edit that matters to nothing and waited for: what it meant to do, it has done.
+        The controller is given an irrelevant edit twice. Once it has observed both, its earlier work is finished.
         """
         for _ in range(2):
             sts = await self.get("statefulsets", name)
