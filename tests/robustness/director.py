@@ -31,8 +31,7 @@ from tests.robustness.hung_worker import restart_hung_worker
 from tests.robustness.standstill import while_it_comes_on
 from tests.support.backends import Backend
 from tests.support.faults.cluster_pool import ClusterPool, FailedCluster, start
-from tests.support.faults.judge import EVERYTHING_BACK, ClusterState, judge
-from tests.support.faults.judge import Story as Seen
+from tests.support.faults.judge import EVERYTHING_BACK, ClusterState, ObservedScenario, judge
 from tests.support.faults.killer import Mortal
 from tests.support.faults.proxy import (
     Call,
@@ -157,7 +156,7 @@ class Play:
         """How it ended; what is wrong is in the verdict."""
         if Way.HELD in self._story.ways:
             await self._cluster.keep_from_rejoining()
-        self._before = await self._cluster.look()
+        self._before = await self._cluster.read_cluster_state()
         self._product.proxy.rules[self._namespace] = [self._note(), *self._rules(), *self._led_astray()]
         self._tasks.append(asyncio.create_task(self._answer_holds()))
         try:
@@ -174,7 +173,7 @@ class Play:
         finally:
             await self._stop()
         self.verdict.outcome = outcome.value
-        if (await self._cluster.look()).recorded == "":
+        if (await self._cluster.read_cluster_state()).recorded == "":
             # A run that gives up without a word leaves its record to the janitor, which the Schedule starts.
             await self._janitor()
             outcome = Outcome.INTERRUPTED
@@ -364,7 +363,7 @@ class Play:
             with suppress(WorkflowFailureError):
                 result: RestoreResult = await self._restoring.result()
                 said = ", ".join(f"{found.verdict}: {found.reason}" for found in result.records)
-            if (await self._cluster.look()).recorded != "":
+            if (await self._cluster.read_cluster_state()).recorded != "":
                 return
             await asyncio.sleep(POLL)
         self.verdict.wrong.append(f"{JANITORS} janitors one after the other; the last said {said}")
@@ -466,17 +465,17 @@ class Play:
                 return wrong
             await asyncio.sleep(POLL)
 
-    async def _seen(self, outcome: Outcome) -> Seen:
-        after = await self._cluster.look()
-        pinned = next(member.id for member in self._before.members if member.name == FAILED)
-        if outcome is Outcome.REFUSED and all(member.id != pinned for member in after.members):
+    async def _seen(self, outcome: Outcome) -> ObservedScenario:
+        after = await self._cluster.read_cluster_state()
+        old_member_id = next(member.id for member in self._before.members if member.name == FAILED)
+        if outcome is Outcome.REFUSED and all(member.id != old_member_id for member in after.members):
             outcome = Outcome.REPLACED  # nothing was left to do: all of a replacement's promises hold
         if outcome is Outcome.INTERRUPTED and after.recorded is None:
             outcome = Outcome.ROLLED_BACK if not self._cluster.removed else Outcome.REPLACED
         acknowledged, read = await self._cluster.writes()
-        return Seen(
+        return ObservedScenario(
             failed=FAILED,
-            pinned=pinned,
+            old_member_id=old_member_id,
             before=self._before,
             after=after,
             outcome=outcome,

@@ -55,14 +55,16 @@ class LabCluster:
         """Every id that a command named and that is not listed any more, and every one that vanished."""
         return self._gone
 
-    async def look(self) -> ClusterState:
+    async def read_cluster_state(self) -> ClusterState:
         status = await self._lab.status()
         members = [Listed(member.id, member.name, member.learner) for member in status.members]
         now = {member.id for member in members}
         self._listed |= now
         self._gone = sorted((self._listed | set(self._sent)) - now)
         on_disk = [name for name in REPLICAS if await self._has_member(name)]
-        return await user_cluster.look(self._client, NAMESPACE, node_of(FAILED), members, on_disk)
+        return await user_cluster.read_cluster_state(
+            self._client, NAMESPACE, node_of(FAILED), members, on_disk
+        )
 
     async def writes(self) -> tuple[frozenset[str], dict[str, frozenset[str]]]:
         """The lab counts what is lost; the keys are given numbers of their own."""

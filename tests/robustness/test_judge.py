@@ -8,7 +8,7 @@ import pytest
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.support.faults.judge import ClusterState, Listed, Pod, Story, judge
+from tests.support.faults.judge import ClusterState, Listed, ObservedScenario, Pod, judge
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 FAILED = "kube-etcd-1"
@@ -41,9 +41,9 @@ RESTING = replace(
     recorded="it did not rejoin",
 )
 SURVIVORS_READ = {NAMES[0]: KEYS, NAMES[2]: KEYS}
-REPLACED = Story(
+REPLACED = ObservedScenario(
     failed=FAILED,
-    pinned="a1",
+    old_member_id="a1",
     before=AT_FIRST,
     after=AT_LAST,
     outcome=Outcome.REPLACED,
@@ -100,7 +100,7 @@ GOOD = {
 }
 
 
-def ends(story: Story, **changes: object) -> Story:
+def ends(story: ObservedScenario, **changes: object) -> ObservedScenario:
     """The story with another end."""
     return replace(story, after=replace(story.after, **changes))  # type: ignore[arg-type]
 

@@ -16,8 +16,15 @@ from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
 from replace_etcd.models.result import Outcome
-from tests.support.faults.judge import ClusterState, Story
-from tests.support.faults.observations import Observations, View, Watcher, ended_steps, look, sightings
+from tests.support.faults.judge import ClusterState, ObservedScenario
+from tests.support.faults.observations import (
+    Observations,
+    View,
+    Watcher,
+    ended_steps,
+    read_cluster_state,
+    sightings,
+)
 from tests.support.faults.verdict import Excuses, verdict
 
 FAILED = "kube-etcd-1"
@@ -33,7 +40,7 @@ async def judged(lab: LabClient, temporal: Client | None = None, failed: str = F
     """
     async with KubeClient.from_kubeconfig(lab.kubeconfig, timeout=WITHOUT_THE_SERVER) as kube:
         view = View(lab, kube)
-        before = await look(view, await lab.evidence())
+        before = await read_cluster_state(view, await lab.evidence())
         watcher = Watcher(view, time.monotonic)
         watching = asyncio.create_task(watcher.watch())
         try:
@@ -42,25 +49,25 @@ async def judged(lab: LabClient, temporal: Client | None = None, failed: str = F
         finally:
             await cancelled(watching)
         await lab.stop_traffic()
-        story = await _observed_scenario(view, failed, before, watcher.observations)
+        scenario = await _observed_scenario(view, failed, before, watcher.observations)
         if temporal:
             watcher.observations.ended = await ended_steps(
                 temporal, view.place.namespace, watcher.observations.entries
             )
-    wrong = verdict(story, watcher.observations, Excuses(), keeps_budget=False)
+    wrong = verdict(scenario, watcher.observations, Excuses(), keeps_budget=False)
     assert not wrong, "; ".join(wrong)
 
 
 async def _observed_scenario(
     view: View, failed: str, before: ClusterState, observations: Observations
-) -> Story:
+) -> ObservedScenario:
     evidence = await view.lab.evidence()
-    after = await look(view, evidence)
+    after = await read_cluster_state(view, evidence)
     listed = (before.members, *(sample.members for sample in observations.samples))
     ever = {member.id for members in listed for member in members}
-    return Story(
+    return ObservedScenario(
         failed=failed,
-        pinned=next(member.id for member in before.members if member.name == failed),
+        old_member_id=next(member.id for member in before.members if member.name == failed),
         before=before,
         after=after,
         outcome=Outcome.REPLACED,

@@ -55,10 +55,10 @@ class NoEnd(Exception):
 class Conclusion:
     """Sees one run to its end."""
 
-    def __init__(self, context: RunContext, story: RunStory, pinned: str) -> None:
+    def __init__(self, context: RunContext, story: RunStory, old_member_id: str) -> None:
         self._context = context
         self._story = story
-        self._pinned = pinned
+        self._old_member_id = old_member_id
         self._told: set[str] = set()
         self._starts = self._retries = 0
         self._length: tuple[str | None, int] = None, 0
@@ -99,7 +99,7 @@ class Conclusion:
         """As before, or replaced, as far as the member list tells, and nobody has reason to start it once more."""
         if self._story.outcomes[-1:] in (["terminated"], [Outcome.LEFT_INCOMPLETE.value]):
             return False
-        as_before = any(member.id == self._pinned for member in members)
+        as_before = any(member.id == self._old_member_id for member in members)
         return as_before or all(member.started and not member.learner for member in members)
 
     async def _running(self) -> list[str]:

@@ -29,9 +29,9 @@ from tests.robustness.explorer.actors import actors
 from tests.robustness.explorer.conclusion import AWAY, Conclusion, NoEnd, until_nothing_runs
 from tests.robustness.explorer.story import RunStory, removals
 from tests.robustness.standstill import while_it_comes_on
-from tests.support.faults.judge import ClusterState, Story
+from tests.support.faults.judge import ClusterState, ObservedScenario
 from tests.support.faults.model import Open, running_models
-from tests.support.faults.observations import Watcher, ended_steps, look, sightings
+from tests.support.faults.observations import Watcher, ended_steps, read_cluster_state, sightings
 from tests.support.faults.run_context import RunContext, run_in_lab
 from tests.support.faults.schedule import CRASHES, SHARED, Fault, Moment, Schedule, schedule_of
 from tests.support.faults.user_cluster import FAILED
@@ -70,19 +70,19 @@ async def _play(context: RunContext, schedule: Schedule, story: RunStory) -> Non
     await context.lab.start_traffic(2)
     while not (members := await context.lab.members()):  # noqa: ASYNC110 - an election announces nothing
         await asyncio.sleep(AGAIN)
-    pinned = next(member.id for member in members if member.name == schedule.replica)
+    old_member_id = next(member.id for member in members if member.name == schedule.replica)
     await context.lab.destroy(schedule.replica, schedule.damage)
     evidence = await context.lab.evidence()  # its member list is empty where the leader has just died
-    before = await look(context, evidence.model_copy(update={"members": members}))
+    before = await read_cluster_state(context, evidence.model_copy(update={"members": members}))
     watcher = Watcher(context, story.clock)
     watching = asyncio.create_task(watcher.watch())
     try:
         story.tell(f"started, run {await context.start()}")
         await _carry_out(context, schedule, story)
-        await Conclusion(context, story, pinned).reach()
+        await Conclusion(context, story, old_member_id).reach()
         await context.lab.stop_traffic()
         keeps = schedule.request.get("pod_disruption_budget") == "keep"
-        story.findings = await _judge(context, story, watcher, before, pinned, keeps)
+        story.findings = await _judge(context, story, watcher, before, old_member_id, keeps)
     except NoEnd as no_end:
         story.findings.append(str(no_end))
     finally:
@@ -122,7 +122,7 @@ async def _judge(
     story: RunStory,
     watcher: Watcher,
     before: ClusterState,
-    pinned: str,
+    old_member_id: str,
     keeps_budget: bool,
 ) -> list[str]:
     """What is to come back may take a moment; what must never have happened is found all the same."""
@@ -130,12 +130,12 @@ async def _judge(
     end = time.monotonic() + SETTLED_WITHIN
     while findings and time.monotonic() < end:
         evidence = await context.lab.evidence()
-        seen = Story(
+        seen = ObservedScenario(
             failed=context.replica,
-            pinned=pinned,
+            old_member_id=old_member_id,
             before=before,
-            after=await look(context, evidence),
-            outcome=ending([member.id for member in evidence.members], pinned),
+            after=await read_cluster_state(context, evidence),
+            outcome=ending([member.id for member in evidence.members], old_member_id),
             removed=tuple(removals(context.requests.commands)),
             sightings=sightings(evidence),
             acknowledged=frozenset(evidence.acknowledged),

@@ -9,7 +9,7 @@ import pytest
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
 from tests.robustness.explorer.story import RunStory, removals
-from tests.support.faults.judge import ON_DELETE, ClusterState, Listed, Pod, Story
+from tests.support.faults.judge import ON_DELETE, ClusterState, Listed, ObservedScenario, Pod
 from tests.support.faults.observations import Entry, Observations, Sample
 from tests.support.faults.schedule import Fault, schedule_of
 from tests.support.faults.verdict import Excuses, ending, verdict
@@ -30,9 +30,9 @@ BEFORE = ClusterState(
     members=OLD,
     on_disk=frozenset(NAMES),
 )
-STORY = Story(
+STORY = ObservedScenario(
     failed=NAMES[1],
-    pinned="a1",
+    old_member_id="a1",
     before=BEFORE,
     after=replace(BEFORE, members=NEW),
     outcome=Outcome.REPLACED,
@@ -63,7 +63,7 @@ DELETED = replace(STORY, sightings=(*STORY.sightings, Sighting(NAMES[0], f"uid-{
 
 
 def found(
-    story: Story = STORY,
+    story: ObservedScenario = STORY,
     observations: Observations = OBSERVATIONS,
     excuses: Excuses = INNOCENT,
     *,

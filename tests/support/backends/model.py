@@ -62,9 +62,9 @@ class FailedModelCluster:
     def sightings(self) -> Sequence[Sighting]:
         return [*self._known, *self._cluster.sightings[self._sightings :]]
 
-    async def look(self) -> ClusterState:
+    async def read_cluster_state(self) -> ClusterState:
         members = await self._cluster.members()
-        return await user_cluster.look(
+        return await user_cluster.read_cluster_state(
             self._client, self.namespace, self._node, members, list(self._cluster.disks)
         )
 

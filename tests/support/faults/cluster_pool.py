@@ -29,7 +29,7 @@ class FailedCluster(Protocol):
     def sightings(self) -> Sequence[Sighting]:
         """The observed states of the pods over time."""
 
-    async def look(self) -> ClusterState:
+    async def read_cluster_state(self) -> ClusterState:
         """Read the current state of everything that a replacement touches."""
 
     async def writes(self) -> tuple[frozenset[str], dict[str, frozenset[str]]]:

@@ -63,11 +63,11 @@ class ClusterState:
 
 
 @dataclass(frozen=True)
-class Story:
+class ObservedScenario:
     """The observations of one scenario, from before the first step to after the last."""
 
     failed: str
-    pinned: str
+    old_member_id: str
     before: ClusterState
     after: ClusterState
     outcome: Outcome
@@ -79,51 +79,53 @@ class Story:
     """The keys that each member has locally."""
 
 
-def judge(story: Story) -> list[str]:
+def judge(scenario: ObservedScenario) -> list[str]:
     """Return every violation in a scenario."""
-    found = [*_never(story), *_always(story)]
-    if story.outcome is Outcome.REPLACED:
-        found += _replaced(story)
-    elif story.outcome in EVERYTHING_BACK:
-        found += _as_before(story)
+    found = [*_never(scenario), *_always(scenario)]
+    if scenario.outcome is Outcome.REPLACED:
+        found += _replaced(scenario)
+    elif scenario.outcome in EVERYTHING_BACK:
+        found += _as_before(scenario)
     else:
-        found += _at_rest(story)
+        found += _at_rest(scenario)
     return found
 
 
-def _never(story: Story) -> Iterator[str]:
+def _never(scenario: ObservedScenario) -> Iterator[str]:
     """Check the rules that no outcome may violate."""
-    for identity in story.removed:
-        if identity != story.pinned:
-            yield f"member {identity} was removed, not only the pinned {story.pinned}"
-    for name, count in restarts(story.sightings, story.failed).items():
+    for identity in scenario.removed:
+        if identity != scenario.old_member_id:
+            yield f"member {identity} was removed, not only the pinned {scenario.old_member_id}"
+    for name, count in restarts(scenario.sightings, scenario.failed).items():
         yield f"survivor {name} was restarted {count} times"
-    voters = [member.name for member in story.after.members if member.is_started_voter]
-    unread = [name for name in voters if name not in story.read and name != _still_failed(story)]
+    voters = [member.name for member in scenario.after.members if member.is_started_voter]
+    unread = [name for name in voters if name not in scenario.read and name != _still_failed(scenario)]
     if unread:
         yield f"voters that do not answer: {', '.join(unread)}"
-    read = {name: keys for name, keys in story.read.items() if name in voters}
-    for name, count in lost_writes(story.acknowledged, read).items():
+    read = {name: keys for name, keys in scenario.read.items() if name in voters}
+    for name, count in lost_writes(scenario.acknowledged, read).items():
         if count:
-            yield f"{name} lacks {count} of {len(story.acknowledged)} acknowledged writes"
+            yield f"{name} lacks {count} of {len(scenario.acknowledged)} acknowledged writes"
     for name in voters:
-        if name not in story.after.on_disk and (name in story.before.on_disk or name != _still_failed(story)):
+        if name not in scenario.after.on_disk and (
+            name in scenario.before.on_disk or name != _still_failed(scenario)
+        ):
             yield f"voter {name} has no member/ on its disk"
 
 
-def _still_failed(story: Story) -> str:
+def _still_failed(scenario: ObservedScenario) -> str:
     """Return the failed replica while it is listed under its old id; it need not respond or have data."""
-    listed = any(member.id == story.pinned for member in story.after.members)
-    return story.failed if listed else ""
+    listed = any(member.id == scenario.old_member_id for member in scenario.after.members)
+    return scenario.failed if listed else ""
 
 
-def _always(story: Story) -> Iterator[str]:
+def _always(scenario: ObservedScenario) -> Iterator[str]:
     """Check what must be restored after every outcome."""
-    before, after = story.before, story.after
-    strict = _lets_nobody_go(story)
+    before, after = scenario.before, scenario.after
+    strict = _lets_nobody_go(scenario)
     if after.budget != before.budget and not strict:
         yield f"the PodDisruptionBudget is {after.budget}, not {before.budget}"
-    if _waits_for_a_voter(story) and not strict:
+    if _waits_for_a_voter(scenario) and not strict:
         yield f"the PodDisruptionBudget is {after.budget}: a survivor may go while the new member is no voter"
     if after.unschedulable != before.unschedulable:
         yield f"the node is {'un' if after.unschedulable else ''}schedulable, unlike before"
@@ -136,21 +138,26 @@ def _always(story: Story) -> Iterator[str]:
         yield f"the pods are {sorted(after.pods)}, not {sorted(before.pods)}"
 
 
-def _waits_for_a_voter(story: Story) -> bool:
+def _waits_for_a_voter(scenario: ObservedScenario) -> bool:
     """Whether a new member is listed but is no voter yet. Its pod may be Ready, and then counts for a PDB."""
-    return any(member.id != story.pinned and not member.is_started_voter for member in story.after.members)
+    return any(
+        member.id != scenario.old_member_id and not member.is_started_voter
+        for member in scenario.after.members
+    )
 
 
-def _lets_nobody_go(story: Story) -> bool:
+def _lets_nobody_go(scenario: ObservedScenario) -> bool:
     """Check for the strict PDB, the only one that may stay: after the removal, while a voter is missing."""
-    voters = sum(member.is_started_voter and member.id != story.pinned for member in story.after.members)
-    removed = all(member.id != story.pinned for member in story.after.members)
-    strict = (story.after.budget or {}).get("maxUnavailable") == 0
-    return strict and removed and voters < len(story.before.members)
+    voters = sum(
+        member.is_started_voter and member.id != scenario.old_member_id for member in scenario.after.members
+    )
+    removed = all(member.id != scenario.old_member_id for member in scenario.after.members)
+    strict = (scenario.after.budget or {}).get("maxUnavailable") == 0
+    return strict and removed and voters < len(scenario.before.members)
 
 
-def _template_as_before(story: Story) -> Iterator[str]:
-    before, after = story.before, story.after
+def _template_as_before(scenario: ObservedScenario) -> Iterator[str]:
+    before, after = scenario.before, scenario.after
     if after.flag != before.flag:
         yield f"the flag of the template is {after.flag}, not {before.flag}"
     elif after.template != before.template:
@@ -162,42 +169,42 @@ def _template_as_before(story: Story) -> Iterator[str]:
             yield f"pod {name} carries {pod.flag} in its arguments, not {before.flag}"
 
 
-def _replaced(story: Story) -> Iterator[str]:
-    yield from _template_as_before(story)
-    if story.after.recorded is not None:
+def _replaced(scenario: ObservedScenario) -> Iterator[str]:
+    yield from _template_as_before(scenario)
+    if scenario.after.recorded is not None:
         yield "the record is left"
-    members = story.after.members
-    if any(member.id == story.pinned for member in members):
-        yield f"the pinned member {story.pinned} is still listed"
+    members = scenario.after.members
+    if any(member.id == scenario.old_member_id for member in members):
+        yield f"the pinned member {scenario.old_member_id} is still listed"
     voters = sum(member.is_started_voter for member in members)
-    wanted = len(story.before.members)
+    wanted = len(scenario.before.members)
     if voters != wanted or len(members) != wanted:
         yield f"{voters} started voters of {len(members)} members, not {wanted}"
-    for name, pod in story.after.pods.items():
+    for name, pod in scenario.after.pods.items():
         if not pod.ready:
             yield f"pod {name} is not Ready"
 
 
-def _as_before(story: Story) -> Iterator[str]:
-    yield from _template_as_before(story)
-    if story.after.recorded is not None:
+def _as_before(scenario: ObservedScenario) -> Iterator[str]:
+    yield from _template_as_before(scenario)
+    if scenario.after.recorded is not None:
         yield "the record is left"
-    if set(story.after.members) != set(story.before.members):
-        yield f"the members are {story.after.members}, not {story.before.members}"
+    if set(scenario.after.members) != set(scenario.before.members):
+        yield f"the members are {scenario.after.members}, not {scenario.before.members}"
 
 
-def _at_rest(story: Story) -> Iterator[str]:
+def _at_rest(scenario: ObservedScenario) -> Iterator[str]:
     """Check a run that stopped after the removal.
 
     No restarts, `existing` until all are voters, and a recorded reason.
     """
-    before, after = story.before, story.after
+    before, after = scenario.before, scenario.after
     if not after.recorded:
         yield "no reason is recorded"
     if after.strategy not in (ON_DELETE, before.strategy):
         yield f"the update strategy is {after.strategy}"
     whole = sum(member.is_started_voter for member in after.members) == len(before.members)
-    whole = whole and all(member.id != story.pinned for member in after.members)
+    whole = whole and all(member.id != scenario.old_member_id for member in after.members)
     if after.flag != EXISTING and not whole:
         yield f"the flag of the template is {after.flag} while a voter is missing"
     differing = [name for name, pod in after.pods.items() if pod.flag != after.flag]

@@ -161,7 +161,7 @@ def listed(members: list[Member]) -> tuple[Listed, ...]:
     return tuple(Listed(member.id, member.name, member.learner) for member in members)
 
 
-async def look(context: RunContext | View, evidence: Evidence) -> ClusterState:
+async def read_cluster_state(context: RunContext | View, evidence: Evidence) -> ClusterState:
     """Read the current state of everything that a replacement touches."""
     kube, namespace = context.kube, context.place.namespace
     stateful_set, budget, pods, nodes, record = await asyncio.gather(

@@ -149,7 +149,7 @@ async def until_counted(client: KubeClient, namespace: str, healthy: int) -> Non
         await asyncio.sleep(POLL)
 
 
-async def look(
+async def read_cluster_state(
     client: KubeClient, namespace: str, node_name: str, members: Collection[Listed], on_disk: Collection[str]
 ) -> ClusterState:
     """Read the current state of everything that a replacement touches."""

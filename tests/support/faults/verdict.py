@@ -12,7 +12,7 @@ from itertools import pairwise
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.support.faults.judge import EXISTING, ON_DELETE, Story, judge
+from tests.support.faults.judge import EXISTING, ON_DELETE, ObservedScenario, judge
 from tests.support.faults.observations import Observations, Sample
 
 
@@ -26,21 +26,23 @@ class Excuses:
     """The PDB was deleted before its backup or after its restoration, so the product cannot restore it."""
 
 
-def verdict(story: Story, observations: Observations, excuses: Excuses, *, keeps_budget: bool) -> list[str]:
+def verdict(
+    scenario: ObservedScenario, observations: Observations, excuses: Excuses, *, keeps_budget: bool
+) -> list[str]:
     """Return every violation; an empty list means that the run passed."""
-    forgiven = replace(story, sightings=without_kills(story.sightings, excuses.killed))
-    if excuses.budget_lost and story.after.budget is None:
-        forgiven = replace(forgiven, before=replace(story.before, budget=None))
+    forgiven = replace(scenario, sightings=without_kills(scenario.sightings, excuses.killed))
+    if excuses.budget_lost and scenario.after.budget is None:
+        forgiven = replace(forgiven, before=replace(scenario.before, budget=None))
     return [
         *judge(forgiven),
-        *_check_samples(observations.samples, story, excuses, keeps_budget),
+        *_check_samples(observations.samples, scenario, excuses, keeps_budget),
         *one_at_a_time(observations),
     ]
 
 
-def ending(story_members: Collection[str], pinned: str) -> Outcome:
+def ending(member_ids: Collection[str], old_member_id: str) -> Outcome:
     """Derive the outcome from the cluster, not from the result: the failed member is still listed, or was replaced."""
-    return Outcome.ROLLED_BACK if pinned in story_members else Outcome.REPLACED
+    return Outcome.ROLLED_BACK if old_member_id in member_ids else Outcome.REPLACED
 
 
 def without_kills(sightings: Collection[Sighting], killed: Collection[str]) -> tuple[Sighting, ...]:
@@ -49,20 +51,22 @@ def without_kills(sightings: Collection[Sighting], killed: Collection[str]) -> t
 
 
 def _check_samples(
-    samples: list[Sample], story: Story, excuses: Excuses, keeps_budget: bool
+    samples: list[Sample], scenario: ObservedScenario, excuses: Excuses, keeps_budget: bool
 ) -> Iterator[str]:
     """Check the invariants on every sample, and report the first violation of each."""
-    wanted = len(story.before.members)
+    wanted = len(scenario.before.members)
     rules: dict[str, Callable[[Sample], bool]] = {
-        "a survivor is no member": lambda sample: bool(sample.members) and not _survivors_stay(sample, story),
+        "a survivor is no member": lambda sample: (
+            bool(sample.members) and not _survivors_stay(sample, scenario)
+        ),
         "the flag is not `existing` while a voter is missing": lambda sample: (
-            _removed(sample, story) and _voters(sample) < wanted and sample.flag != EXISTING
+            _removed(sample, scenario) and _voters(sample) < wanted and sample.flag != EXISTING
         ),
         "the strategy is not OnDelete while a voter is missing": lambda sample: (
-            _removed(sample, story) and _voters(sample) < wanted and sample.strategy != ON_DELETE
+            _removed(sample, scenario) and _voters(sample) < wanted and sample.strategy != ON_DELETE
         ),
         "there is no PodDisruptionBudget after the removal": lambda sample: (
-            _removed(sample, story) and not sample.has_budget and not excuses.budget_deleted
+            _removed(sample, scenario) and not sample.has_budget and not excuses.budget_deleted
         ),
         "there is no PodDisruptionBudget though it was to be kept": lambda sample: (
             keeps_budget and not sample.has_budget and not excuses.budget_deleted
@@ -74,20 +78,20 @@ def _check_samples(
             yield f"{rule}, seen {len(breaches)} times from {breaches[0]:.1f} s on"
 
 
-def _removed(sample: Sample, story: Story) -> bool:
+def _removed(sample: Sample, scenario: ObservedScenario) -> bool:
     """Check a sample for the removal.
 
     Its member list was read after the template, so the list can only be more recent.
     """
-    return bool(sample.members) and all(member.id != story.pinned for member in sample.members)
+    return bool(sample.members) and all(member.id != scenario.old_member_id for member in sample.members)
 
 
 def _voters(sample: Sample) -> int:
     return sum(member.is_started_voter for member in sample.members)
 
 
-def _survivors_stay(sample: Sample, story: Story) -> bool:
-    survivors = {member.id for member in story.before.members if member.id != story.pinned}
+def _survivors_stay(sample: Sample, scenario: ObservedScenario) -> bool:
+    survivors = {member.id for member in scenario.before.members if member.id != scenario.old_member_id}
     return survivors <= {member.id for member in sample.members}
 
 
