@@ -11,7 +11,7 @@ import pytest
 from activities.data_directory import DataDirectoryActivities
 from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.errors import Invalid, LockLost, RemovalDidNotStart
+from replace_etcd.errors import Invalid, LockLost, RecordGone, RemovalDidNotStart
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepInput, UtilityPodInput
@@ -102,10 +102,11 @@ async def test_a_wipe_that_comes_when_the_new_member_runs_wipes_nothing(tmp_path
         input = await product.input_of(handle, "clean_data_directory", UtilityPodInput)
         before = await product.cluster_state()
 
-        with pytest.raises(LockLost):
-            await product.run_stale_attempt(
-                DataDirectoryActivities(await product.toolbox()).clean_data_directory, input
-            )
+        clean = DataDirectoryActivities(await product.toolbox()).clean_data_directory
+        with pytest.raises(RecordGone):  # a first attempt never creates the record again
+            await product.run_stale_attempt(clean, input)
+        with pytest.raises(LockLost):  # a retry would, but finds that the run has ended
+            await product.run_stale_attempt(clean, input, attempt=2)
         assert await product.cluster_state() == before, "no record, no cordon"
 
         beside = await recreate_utility_pod(product, input)

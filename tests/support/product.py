@@ -12,6 +12,7 @@ import os
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -203,9 +204,13 @@ class ProductHarness(Generic[B_co]):
                 return kind.model_validate(input)
         raise AssertionError(f"{activity} was never scheduled")
 
-    async def run_stale_attempt(self, activity: Callable[[Input], Awaitable[R]], input: Input) -> R:
+    async def run_stale_attempt(
+        self, activity: Callable[[Input], Awaitable[R]], input: Input, *, attempt: int = 1
+    ) -> R:
         """Run an activity in this process, like a worker that was frozen after it had received the input."""
-        done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, input), WITHIN)
+        environment = ActivityEnvironment()
+        environment.info = replace(environment.info, attempt=attempt)
+        done: R = await asyncio.wait_for(environment.run(activity, input), WITHIN)
         return done
 
     async def toolbox(self) -> Toolbox:
