@@ -1,4 +1,4 @@
-"""Starts a restoration as the command line does."""
+"""Starts the janitor for one user cluster, as the command line does."""
 
 from __future__ import annotations
 
@@ -7,17 +7,14 @@ import asyncio
 from temporalio.client import Client
 
 from replace_etcd.models.janitor import Restored, RestoreResult
-from tests.support.scene import (
-    NAMESPACE,
-    WITHIN,
-)
+from tests.support.product import NAMESPACE, WITHIN
 
 TYPE = "RestoreInterruptedReplacement"
 CHILD = f"restore-etcd.{NAMESPACE}"
 
 
 async def restore(client: Client, workflow_id: str = CHILD, **fields: str) -> Restored:
-    """A restoration that somebody starts."""
+    """Run the janitor for the user cluster, and return the result for its record."""
     handle = await client.start_workflow(
         TYPE,
         {"user_cluster": NAMESPACE, **fields},

@@ -1,8 +1,8 @@
-"""Plays rows of ways out in turn on one lab that has a member down, a writer and the judge.
+"""Tests remedies from a table, row by row, on one lab with a failed member, a writer and the judge.
 
-A row produces a situation. The commands of the check that it names are pasted, and that check must be satisfied then.
-The StatefulSet has `RollingUpdate` with a partition above all pods: a row can edit the template without a restart, and
-a way out that edits it without `OnDelete` is found all the same.
+A row produces a situation and names a check. The commands of that check's remedy are run, and the check must then
+pass. The StatefulSet has `RollingUpdate` with a partition above all pods. So a row can edit the template without a
+restart, and a remedy that edits the template without `OnDelete` is still detected.
 """
 
 import inspect
@@ -14,9 +14,9 @@ from unittest import mock
 from lab.kube_client import ApiError
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.way_out import WayOut
+from tests.support.activity_harness import activities_in_lab
 from tests.support.lab.kubectl import Kubectl
-from tests.support.preflight_in_lab import looking
-from tests.support.scene import NAMESPACE, nothing_lost
+from tests.support.product import NAMESPACE, nothing_lost
 from tests.support.waiting import until
 from tests.support.way_out import check_of, paste
 
@@ -27,17 +27,17 @@ HELD_BACK = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
 
 @dataclass(frozen=True)
 class Row:
-    """One situation, and the way out that the plan gives for it."""
+    """One situation, and the remedy that the plan gives for it."""
 
     way_out: str
-    """The function that builds it, as in `tests.support.way_out`."""
+    """The function that builds the remedy, named as in `tests.support.way_out`."""
     check: str
-    produce: Callable[["Bench"], Awaitable[None]]
-    """Template and strategy are restored after the row; anything else by `bench.undo`."""
+    produce: Callable[["RowContext"], Awaitable[None]]
+    """The template and the strategy are restored after the row; other changes need `context.undo`."""
     editor: str = ""
-    """A script of sed that does what the sentence asks of the person in `kubectl edit`."""
-    repair: Callable[["Bench"], Awaitable[None]] | None = None
-    """What else the sentence asks for, before the commands."""
+    """A sed script that makes the edit that the remedy asks for in `kubectl edit`."""
+    repair: Callable[["RowContext"], Awaitable[None]] | None = None
+    """Any other action that the remedy's text asks for; it runs before the commands."""
     only_reads: bool = False
     """Whether the commands only show something, so that the plan stays the same."""
     begins_whole: bool = False
@@ -45,28 +45,29 @@ class Row:
     request: dict = field(default_factory=dict)
 
 
-class Bench:
+class RowContext:
     """The lab, and the helpers with which a row produces its situation."""
 
-    def __init__(self, look, failed, home):
-        self.look, self.admin, self.lab, self.failed, self.home = look, look.admin, look.lab, failed, home
-        self.kubectl = Kubectl(look.lab.kubeconfig, NAMESPACE, home)
+    def __init__(self, harness, failed, home):
+        self.harness, self.kube, self.lab = harness, harness.kube, harness.lab
+        self.failed, self.home = failed, home
+        self.kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, home)
         self.undo = AsyncExitStack()
         self._is_damaged = False
 
     async def damage(self):
-        """Damage the member, unless a row has done so."""
+        """Damage the member, unless an earlier row has done so."""
         if not self._is_damaged:
             await self.lab.destroy(self.failed, "corrupt-wal")
         self._is_damaged = True
 
     async def stateful_set(self):
-        return await self.admin.get("statefulsets", "kube-etcd", NAMESPACE)
+        return await self.kube.get("statefulsets", "kube-etcd", NAMESPACE)
 
     async def patch(self, change):
-        """A JSON patch or a strategic merge patch of the StatefulSet."""
+        """Apply a JSON patch (a list) or a strategic merge patch to the StatefulSet."""
         kind = None if isinstance(change, list) else STRATEGIC
-        await self.admin.patch("statefulsets", "kube-etcd", change, NAMESPACE, content_type=kind)
+        await self.kube.patch("statefulsets", "kube-etcd", change, NAMESPACE, content_type=kind)
 
     async def set_strategy(self, strategy):
         await self.patch([{"op": "replace", "path": "/spec/updateStrategy", "value": strategy}])
@@ -80,20 +81,20 @@ class Bench:
         return (await self.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
 
     async def create(self, resource, body, namespace=NAMESPACE):
-        """An object that is gone after the row, if the way out has not deleted it."""
+        """Create an object that is deleted after the row, unless the remedy has deleted it."""
 
         async def delete():
             try:
-                await self.admin.delete(resource, body["metadata"]["name"], namespace)
+                await self.kube.delete(resource, body["metadata"]["name"], namespace)
             except ApiError as error:
                 if error.code != 404:
                     raise
 
-        await self.admin.create(resource, body, namespace)
+        await self.kube.create(resource, body, namespace)
         self.undo.push_async_callback(delete)
 
     async def settled(self):
-        """Wait until the controller has seen the StatefulSet."""
+        """Wait until the controller has observed the current generation of the StatefulSet."""
 
         async def observed():
             found = await self.stateful_set()
@@ -102,10 +103,10 @@ class Bench:
         await until(observed)
 
     async def pod_has_crashed(self, name):
-        """Wait until a member has a pod again, in which etcd has ended."""
+        """Wait until the replica has a pod again, and etcd has crashed in that pod."""
 
         async def crashed():
-            pod = await self.admin.find("pods", name, NAMESPACE)
+            pod = await self.kube.find("pods", name, NAMESPACE)
             if pod is None or "deletionTimestamp" in pod["metadata"]:
                 return False
             statuses = pod["status"].get("containerStatuses") or []
@@ -122,75 +123,75 @@ class Bench:
         await self.set_strategy(HELD_BACK)
 
     def without_rights_on(self, resource):
-        """Let the preflight find that the worker has no right on a resource, until the row ends."""
-        permitted = self.look.cluster.permitted
+        """Make the preflight find that the worker has no rights on a resource, until the row ends."""
+        permitted = self.harness.cluster.permitted
 
         async def limited(verb, group, plural, *others, **named):
             return plural != resource and await permitted(verb, group, plural, *others, **named)
 
-        self.undo.enter_context(mock.patch.object(self.look.cluster, "permitted", limited))
+        self.undo.enter_context(mock.patch.object(self.harness.cluster, "permitted", limited))
 
 
 @asynccontextmanager
-async def judged_bench(options, failed, home):
-    """A bench under a writer; at its end no survivor has restarted, and no write is lost."""
-    async with looking(options) as look:
-        bench = Bench(look, failed, home)
-        await bench.set_strategy(HELD_BACK)
-        await look.lab.start_traffic()
-        yield bench
-        await look.lab.stop_traffic()
-        nothing_lost(await look.lab.report())
+async def judged_context(options, failed, home):
+    """Start a lab with a writer. At the end, assert that no survivor was restarted and no write was lost."""
+    async with activities_in_lab(options) as harness:
+        context = RowContext(harness, failed, home)
+        await context.set_strategy(HELD_BACK)
+        await harness.lab.start_traffic()
+        yield context
+        await harness.lab.stop_traffic()
+        nothing_lost(await harness.lab.report())
 
 
-async def play(bench, rows):
-    """Play the rows in turn; an error names its row."""
+async def run_rows(context, rows):
+    """Run the rows in turn; an error names its row."""
     for row in rows:
-        template = (await bench.stateful_set())["spec"]["template"]
+        template = (await context.stateful_set())["spec"]["template"]
         try:
-            async with bench.undo:
-                await _play(bench, row)
+            async with context.undo:
+                await _run_row(context, row)
         except Exception as error:
             error.add_note(f"in the row of {row.way_out}: {row.produce.__name__}")
             raise
-        await _restore(bench, template)
+        await _restore(context, template)
 
 
-async def _play(bench, row):
+async def _run_row(context, row):
     if not row.begins_whole:
-        await bench.damage()
-    await row.produce(bench)
-    await bench.damage()
-    plan, built = await _plan(bench, row)
+        await context.damage()
+    await row.produce(context)
+    await context.damage()
+    plan, built = await _plan(context, row)
     check = check_of(plan, row.check)
     assert (row.way_out, check.commands) in built, check
     if row.repair:
-        await row.repair(bench)
+        await row.repair(context)
     for command in check.commands:
-        before = await _inputs_of_pods(bench)
-        await paste([command], bench.lab.kubeconfig, bench.home, KUBE_EDITOR=f"sed -i '{row.editor}'")
-        if await _inputs_of_pods(bench) != before:
-            assert (await bench.stateful_set())["spec"]["updateStrategy"] == ON_DELETE, command
+        before = await _inputs_of_pods(context)
+        await paste([command], context.lab.kubeconfig, context.home, KUBE_EDITOR=f"sed -i '{row.editor}'")
+        if await _inputs_of_pods(context) != before:
+            assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE, command
     if row.only_reads:
         return
-    await bench.pod_has_crashed(bench.failed)
-    again, _ = await _plan(bench, row)
+    await context.pod_has_crashed(context.failed)
+    again, _ = await _plan(context, row)
     assert again.target is not None, again.refusals
     assert check.verdict is Verdict.REFUSE or check_of(again, row.check).verdict is Verdict.OK
 
 
-async def _inputs_of_pods(bench):
+async def _inputs_of_pods(context):
     """The template and its ConfigMaps: a change of either may start a rollout."""
-    template = (await bench.stateful_set())["spec"]["template"]
-    config_maps = await bench.admin.list("configmaps", NAMESPACE)
+    template = (await context.stateful_set())["spec"]["template"]
+    config_maps = await context.kube.list("configmaps", NAMESPACE)
     return template, [
         each.get("data") for each in config_maps if f"'{each['metadata']['name']}'" in str(template)
     ]
 
 
-async def _plan(bench, row):
-    """The plan, and each way out that was built for it, as its function and its commands."""
-    await bench.settled()
+async def _plan(context, row):
+    """Return the plan, and the function and commands of each remedy that was built for it."""
+    await context.settled()
     built, construct = [], WayOut.__init__
 
     def noted(self, **fields):
@@ -200,10 +201,10 @@ async def _plan(bench, row):
         construct(self, **fields)
 
     with mock.patch.object(WayOut, "__init__", noted):
-        return await bench.look.plan(**row.request), built
+        return await context.harness.plan(**row.request), built
 
 
-async def _restore(bench, template):
+async def _restore(context, template):
     changes = {"/spec/updateStrategy": HELD_BACK, "/spec/template": template}
-    await bench.patch([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
-    await bench.settled()
+    await context.patch([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
+    await context.settled()

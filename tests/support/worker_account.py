@@ -1,4 +1,4 @@
-"""A worker with the account of deploy/kubernetes/rbac.yaml and no more rights."""
+"""Runs the product with the service account of deploy/kubernetes/rbac.yaml and no other rights."""
 
 from __future__ import annotations
 
@@ -9,26 +9,19 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from temporalio.client import Client
-from temporalio.contrib.pydantic import pydantic_data_converter
-from temporalio.testing import ActivityEnvironment
 
-from activities.preflight import PreflightActivities
 from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
-from lab.temporal_server import running_temporal
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Plan
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.rights import Right
-from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from tests.support.activity_harness import ActivityHarness
+from tests.support.backends.lab import connected_to
 from tests.support.lab.kubectl import Kubectl
-from tests.support.preflight_in_lab import IDENTITY, NoRuns
+from tests.support.product import NAMESPACE, ProductHarness, running_product
 from tests.support.rbac import DRAINS_NODES, FILE
-from tests.support.scene import NAMESPACE, Scene, worker_of
 
 ACCOUNT = "replace-etcd"
 USER = f"system:serviceaccount:{ACCOUNT}:{ACCOUNT}"
@@ -37,7 +30,7 @@ Json = dict[str, Any]
 
 
 class Identity:
-    """The worker's service account in a lab, and what the API server has noted of it."""
+    """The worker's service account in a lab, and its requests in the API server's audit log."""
 
     def __init__(self, lab: LabClient, directory: Path, admin: KubeClient) -> None:
         self.lab = lab
@@ -47,7 +40,7 @@ class Identity:
         self._directory = directory
 
     async def grant(self, *, whole_node: bool) -> None:
-        """Apply the file as its first lines say, and write a kubeconfig with a token for the account."""
+        """Apply the RBAC file as its header describes, and write a kubeconfig with a token for the account."""
         kubectl = Kubectl(self.lab.kubeconfig, "", self._directory)
         await kubectl("apply", "-f", str(FILE), *(() if whole_node else ("-l", ONLY_REPLICA)))
         token = await kubectl("create", "token", ACCOUNT, "--namespace", ACCOUNT)
@@ -56,18 +49,15 @@ class Identity:
         self.kubeconfig.write_text(yaml.safe_dump(config))
 
     async def plan(self, **fields: Any) -> Plan:
-        """What a preflight under this identity says."""
+        """Run the preflight as this account."""
         cluster = await connect(str(self.kubeconfig), None)
         try:
-            tools = Toolbox(cluster, Settings(failure_probe_seconds=0), IDENTITY, NoRuns())
-            request = ReplacementRequest.model_validate({"user_cluster": NAMESPACE, **fields})
-            preflight = PreflightActivities(tools).preflight
-            return (await ActivityEnvironment().run(preflight, request)).plan
+            return await ActivityHarness(cluster).plan(**fields)
         finally:
             await cluster.close()
 
     async def allowed(self, right: Right) -> bool:
-        """What the authorizer says of one right, once it has heard of the newest rules."""
+        """Ask the API server whether the account has a right. A changed role takes effect after a delay."""
         cluster = await connect(str(self.kubeconfig), None)
         try:
             what = (right.verb, right.group, right.resource, right.namespace)
@@ -76,23 +66,23 @@ class Identity:
             await cluster.close()
 
     async def write(self, role: Json) -> None:
-        """Put a role in the place of the one of its name."""
+        """Replace the role of the same name."""
         resource, metadata = f"{role['kind'].lower()}s", role["metadata"]
         await self.admin.replace(resource, role, metadata.get("namespace", ""))
 
     def entries(self) -> list[Json]:
-        """Every request of this identity, as the API server saw it."""
+        """Return the audit log entries of this account's requests."""
         written, _, _ = self.audit_log.read_text().rpartition("\n")  # the last line may still be written
         entries = [json.loads(line) for line in written.splitlines()]
         return [entry for entry in entries if entry["user"]["username"] == USER and "objectRef" in entry]
 
     def refused(self) -> set[str]:
-        """What was forbidden."""
+        """Return the requests that were forbidden."""
         forbidden = [e for e in self.entries() if e.get("responseStatus", {}).get("code") == 403]
         return {f"{e['verb']} {e['requestURI']}" for e in forbidden}
 
     def unused(self, granted: Iterable[Right]) -> set[Right]:
-        """The rights that no request has needed; one in a namespace is needed before one for all of them."""
+        """Return the rights that no request has used. A namespaced right counts as used before a cluster-wide one."""
         left = set(granted)
         for entry in self.entries():
             matching = [right for right in left if _covers(right, entry["verb"], entry["objectRef"])]
@@ -115,7 +105,7 @@ def _covers(right: Right, verb: str, wanted: Json) -> bool:
 async def identity(
     kubernetes: str, directory: Path, *, whole_node: bool, **options: Any
 ) -> AsyncIterator[Identity]:
-    """A lab with the account, its rights and its token."""
+    """Start a lab, and create the account with its rights and its token."""
     own = {"kubernetes": kubernetes, "audit_log": directory / "audit.log"}
     chosen = LabOptions.model_validate(own | options)
     async with running_lab(chosen) as lab, KubeClient.from_kubeconfig(lab.kubeconfig) as admin:
@@ -125,8 +115,8 @@ async def identity(
 
 
 @asynccontextmanager
-async def scene(who: Identity, directory: Path) -> AsyncIterator[Scene]:
-    """A worker of this identity, which keeps snapshots, and whose janitor looks only where the settings say."""
+async def product_with_account(who: Identity, directory: Path) -> AsyncIterator[ProductHarness]:
+    """Start Temporal and a worker with this account, which keeps snapshots and whose janitor reads one namespace."""
     snapshots = directory / "snapshots"
     snapshots.mkdir()
     environment = {
@@ -135,13 +125,8 @@ async def scene(who: Identity, directory: Path) -> AsyncIterator[Scene]:
         "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "1",
         "REPLACE_ETCD_SNAPSHOT_DIR": str(snapshots),
     }
-    async with running_temporal(directory) as temporal:
-        worker = worker_of(temporal, who.lab, directory, environment)
-        await worker.start()
-        client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
-        cluster = await connect(str(who.lab.kubeconfig), None)
-        try:
-            yield Scene(who.lab, client, cluster, worker)
-        finally:
-            await cluster.close()
-            await worker.stop(grace=5.0)
+    async with (
+        running_product(connected_to(who.lab), directory) as product,
+        product.with_worker(**environment),
+    ):
+        yield product

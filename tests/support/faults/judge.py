@@ -1,7 +1,7 @@
-"""Judges a replacement by what was seen of it: pure functions, which know neither traffic nor faults.
+"""Judges a replacement by what was observed. The functions are pure, and know neither the traffic nor the faults.
 
-What must hold follows from how the replacement ended; what must never happen holds always. Each rule says in a
-sentence what is wrong; an empty list is a clean story. The judge has tests of its own with good and bad stories.
+Some rules depend on the outcome of the replacement, and others always apply. Each violated rule returns one sentence,
+so an empty list means that the scenario passed. The judge has its own tests with good and bad scenarios.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ class Listed:
 
     @property
     def is_started_voter(self) -> bool:
-        """Whether it counts and has joined."""
+        """Whether the member is a voter that has started."""
         return bool(self.name) and not self.learner
 
 
 @dataclass(frozen=True)
 class Pod:
-    """A pod of the StatefulSet: its flag is the one in its own arguments."""
+    """A pod of the StatefulSet, with the value of `--initial-cluster-state` in its arguments."""
 
     flag: str
     ready: bool
 
 
 @dataclass(frozen=True)
-class Look:
-    """Everything that a replacement touches, at one moment."""
+class ClusterState:
+    """The state of everything that a replacement touches, at one moment."""
 
     budget: Json | None
     """The spec of the PodDisruptionBudget."""
@@ -56,74 +56,76 @@ class Look:
     on_disk: frozenset[str]
     """The replicas with `member/` in their data directory."""
     marks: tuple[str, ...] = ()
-    """Annotations of ours on any object, as `OBJECT: KEY`."""
+    """The product's annotations on any object, as `OBJECT: KEY`."""
     utility_pods: tuple[str, ...] = ()
     recorded: str | None = None
-    """The reason in the record; None where there is no record, empty where it gives none."""
+    """The reason in the record; None if there is no record, and empty if the record has no reason."""
 
 
 @dataclass(frozen=True)
-class Story:
-    """What was seen from before the first step to after the last."""
+class ObservedScenario:
+    """The observations of one scenario, from before the first step to after the last."""
 
     failed: str
-    pinned: str
-    before: Look
-    after: Look
+    old_member_id: str
+    before: ClusterState
+    after: ClusterState
     outcome: Outcome
     removed: tuple[str, ...]
     """The id of every member that was ever removed."""
     sightings: tuple[Sighting, ...]
     acknowledged: frozenset[str]
     read: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """What each member has, asked of it alone."""
+    """The keys that each member has locally."""
 
 
-def judge(story: Story) -> list[str]:
-    """Everything that is wrong with it."""
-    found = [*_never(story), *_always(story)]
-    if story.outcome is Outcome.REPLACED:
-        found += _replaced(story)
-    elif story.outcome in EVERYTHING_BACK:
-        found += _as_before(story)
+def judge(scenario: ObservedScenario) -> list[str]:
+    """Return every violation in a scenario."""
+    found = [*_never(scenario), *_always(scenario)]
+    if scenario.outcome is Outcome.REPLACED:
+        found += _replaced(scenario)
+    elif scenario.outcome in EVERYTHING_BACK:
+        found += _as_before(scenario)
     else:
-        found += _at_rest(story)
+        found += _at_rest(scenario)
     return found
 
 
-def _never(story: Story) -> Iterator[str]:
-    """What no outcome excuses."""
-    for identity in story.removed:
-        if identity != story.pinned:
-            yield f"member {identity} was removed, not only the pinned {story.pinned}"
-    for name, count in restarts(story.sightings, story.failed).items():
+def _never(scenario: ObservedScenario) -> Iterator[str]:
+    """Check the rules that no outcome may violate."""
+    for identity in scenario.removed:
+        if identity != scenario.old_member_id:
+            yield f"member {identity} was removed, not only the pinned {scenario.old_member_id}"
+    for name, count in restarts(scenario.sightings, scenario.failed).items():
         yield f"survivor {name} was restarted {count} times"
-    voters = [member.name for member in story.after.members if member.is_started_voter]
-    unread = [name for name in voters if name not in story.read and name != _still_failed(story)]
+    voters = [member.name for member in scenario.after.members if member.is_started_voter]
+    unread = [name for name in voters if name not in scenario.read and name != _still_failed(scenario)]
     if unread:
         yield f"voters that do not answer: {', '.join(unread)}"
-    read = {name: keys for name, keys in story.read.items() if name in voters}
-    for name, count in lost_writes(story.acknowledged, read).items():
+    read = {name: keys for name, keys in scenario.read.items() if name in voters}
+    for name, count in lost_writes(scenario.acknowledged, read).items():
         if count:
-            yield f"{name} lacks {count} of {len(story.acknowledged)} acknowledged writes"
+            yield f"{name} lacks {count} of {len(scenario.acknowledged)} acknowledged writes"
     for name in voters:
-        if name not in story.after.on_disk and (name in story.before.on_disk or name != _still_failed(story)):
+        if name not in scenario.after.on_disk and (
+            name in scenario.before.on_disk or name != _still_failed(scenario)
+        ):
             yield f"voter {name} has no member/ on its disk"
 
 
-def _still_failed(story: Story) -> str:
-    """The failed replica, as long as it is listed under its old id: it neither answers nor need it have data."""
-    listed = any(member.id == story.pinned for member in story.after.members)
-    return story.failed if listed else ""
+def _still_failed(scenario: ObservedScenario) -> str:
+    """Return the failed replica while it is listed under its old id; it need not respond or have data."""
+    listed = any(member.id == scenario.old_member_id for member in scenario.after.members)
+    return scenario.failed if listed else ""
 
 
-def _always(story: Story) -> Iterator[str]:
-    """What has to be back, however it ended."""
-    before, after = story.before, story.after
-    strict = _lets_nobody_go(story)
+def _always(scenario: ObservedScenario) -> Iterator[str]:
+    """Check what must be restored after every outcome."""
+    before, after = scenario.before, scenario.after
+    strict = _lets_nobody_go(scenario)
     if after.budget != before.budget and not strict:
         yield f"the PodDisruptionBudget is {after.budget}, not {before.budget}"
-    if _waits_for_a_voter(story) and not strict:
+    if _waits_for_a_voter(scenario) and not strict:
         yield f"the PodDisruptionBudget is {after.budget}: a survivor may go while the new member is no voter"
     if after.unschedulable != before.unschedulable:
         yield f"the node is {'un' if after.unschedulable else ''}schedulable, unlike before"
@@ -136,21 +138,26 @@ def _always(story: Story) -> Iterator[str]:
         yield f"the pods are {sorted(after.pods)}, not {sorted(before.pods)}"
 
 
-def _waits_for_a_voter(story: Story) -> bool:
-    """Whether a new member is listed that is no voter yet: its pod may be Ready, and counts for a budget."""
-    return any(member.id != story.pinned and not member.is_started_voter for member in story.after.members)
+def _waits_for_a_voter(scenario: ObservedScenario) -> bool:
+    """Whether a new member is listed but is no voter yet. Its pod may be Ready, and then counts for a PDB."""
+    return any(
+        member.id != scenario.old_member_id and not member.is_started_voter
+        for member in scenario.after.members
+    )
 
 
-def _lets_nobody_go(story: Story) -> bool:
-    """The one budget that may differ: at rest after the removal, while a voter is missing."""
-    voters = sum(member.is_started_voter and member.id != story.pinned for member in story.after.members)
-    removed = all(member.id != story.pinned for member in story.after.members)
-    strict = (story.after.budget or {}).get("maxUnavailable") == 0
-    return strict and removed and voters < len(story.before.members)
+def _lets_nobody_go(scenario: ObservedScenario) -> bool:
+    """Check for the strict PDB, the only one that may stay: after the removal, while a voter is missing."""
+    voters = sum(
+        member.is_started_voter and member.id != scenario.old_member_id for member in scenario.after.members
+    )
+    removed = all(member.id != scenario.old_member_id for member in scenario.after.members)
+    strict = (scenario.after.budget or {}).get("maxUnavailable") == 0
+    return strict and removed and voters < len(scenario.before.members)
 
 
-def _template_as_before(story: Story) -> Iterator[str]:
-    before, after = story.before, story.after
+def _template_as_before(scenario: ObservedScenario) -> Iterator[str]:
+    before, after = scenario.before, scenario.after
     if after.flag != before.flag:
         yield f"the flag of the template is {after.flag}, not {before.flag}"
     elif after.template != before.template:
@@ -162,39 +169,42 @@ def _template_as_before(story: Story) -> Iterator[str]:
             yield f"pod {name} carries {pod.flag} in its arguments, not {before.flag}"
 
 
-def _replaced(story: Story) -> Iterator[str]:
-    yield from _template_as_before(story)
-    if story.after.recorded is not None:
+def _replaced(scenario: ObservedScenario) -> Iterator[str]:
+    yield from _template_as_before(scenario)
+    if scenario.after.recorded is not None:
         yield "the record is left"
-    members = story.after.members
-    if any(member.id == story.pinned for member in members):
-        yield f"the pinned member {story.pinned} is still listed"
+    members = scenario.after.members
+    if any(member.id == scenario.old_member_id for member in members):
+        yield f"the pinned member {scenario.old_member_id} is still listed"
     voters = sum(member.is_started_voter for member in members)
-    wanted = len(story.before.members)
+    wanted = len(scenario.before.members)
     if voters != wanted or len(members) != wanted:
         yield f"{voters} started voters of {len(members)} members, not {wanted}"
-    for name, pod in story.after.pods.items():
+    for name, pod in scenario.after.pods.items():
         if not pod.ready:
             yield f"pod {name} is not Ready"
 
 
-def _as_before(story: Story) -> Iterator[str]:
-    yield from _template_as_before(story)
-    if story.after.recorded is not None:
+def _as_before(scenario: ObservedScenario) -> Iterator[str]:
+    yield from _template_as_before(scenario)
+    if scenario.after.recorded is not None:
         yield "the record is left"
-    if set(story.after.members) != set(story.before.members):
-        yield f"the members are {story.after.members}, not {story.before.members}"
+    if set(scenario.after.members) != set(scenario.before.members):
+        yield f"the members are {scenario.after.members}, not {scenario.before.members}"
 
 
-def _at_rest(story: Story) -> Iterator[str]:
-    """Past the removal: nobody restarts anything, `existing` until all are voters again, and the reason is told."""
-    before, after = story.before, story.after
+def _at_rest(scenario: ObservedScenario) -> Iterator[str]:
+    """Check a run that stopped after the removal.
+
+    No restarts, `existing` until all are voters, and a recorded reason.
+    """
+    before, after = scenario.before, scenario.after
     if not after.recorded:
         yield "no reason is recorded"
     if after.strategy not in (ON_DELETE, before.strategy):
         yield f"the update strategy is {after.strategy}"
     whole = sum(member.is_started_voter for member in after.members) == len(before.members)
-    whole = whole and all(member.id != story.pinned for member in after.members)
+    whole = whole and all(member.id != scenario.old_member_id for member in after.members)
     if after.flag != EXISTING and not whole:
         yield f"the flag of the template is {after.flag} while a voter is missing"
     differing = [name for name, pod in after.pods.items() if pod.flag != after.flag]
