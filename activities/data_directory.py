@@ -34,6 +34,11 @@ if [ -n "$log" ]; then head -c 4096 "$log"; fi
 READ_SECONDS = 30.0
 
 
+def _summary(input: UtilityPodInput) -> str:
+    claim = input.target.claim
+    return f"move the old data aside on {claim}" if input.target.keeps_old_data else f"empty {claim}"
+
+
 class DataDirectoryActivities:
     """The step that wipes the data directory."""
 
@@ -41,7 +46,7 @@ class DataDirectoryActivities:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    @step(attempt=400, total=1800)
+    @step(_summary, attempt=400, total=1800)
     async def clean_data_directory(self, input: UtilityPodInput) -> StepResult:
         """Empty the data directory, including dot files, and verify that it is empty.
 

@@ -12,8 +12,8 @@ from replace_etcd.kubernetes.placement.nodes import (
     lease_renewed_at,
     node_is_ready,
 )
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.steps import NodeDownInput, StepResult
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import report_progress, step
 from replace_etcd.toolbox import Toolbox

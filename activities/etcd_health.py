@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.pods.member_pods import (
 from replace_etcd.models.survey import SurveyRequest, SurveyResult
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, step
-from replace_etcd.survey.conclusions import by_danger, cut, is_asked_for
+from replace_etcd.survey.conclusions import matches_filters, truncate_to_payload, urgency_key
 from replace_etcd.survey.hosted_etcds import find_etcds, some_of
 from replace_etcd.survey.many_etcds import EtcdSurvey
 from replace_etcd.toolbox import Toolbox
@@ -65,8 +65,8 @@ class SurveyActivities:
         )
         if survey.without_logs:
             not_seen.append(f"no log may be read in {some_of(survey.without_logs)}: {GRANT_LOGS}")
-        wanted = sorted((each for each in etcds if is_asked_for(each, request)), key=by_danger)
-        listed = cut(wanted)
+        wanted = sorted((each for each in etcds if matches_filters(each, request)), key=urgency_key)
+        listed = truncate_to_payload(wanted)
         if left_out := len(wanted) - len(listed):
             not_seen.append(f"{left_out} more are not listed, the least endangered: {NARROW}")
         return SurveyResult(etcds=listed, seen=len(etcds), not_seen=not_seen)

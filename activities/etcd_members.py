@@ -9,7 +9,7 @@ from functools import partial
 from temporalio import activity
 
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.diagnosis.waiting import naming_the_obstacle
+from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import (
     NotSent,
     NotStarted,
@@ -37,11 +37,11 @@ from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors, container_runs, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import release_node
-from replace_etcd.kubernetes.edits.flag_copy import keep_copy
+from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, stateful_set_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import (
     EarlierChanges,
@@ -53,6 +53,7 @@ from replace_etcd.models.steps import (
     StepInput,
     StepResult,
 )
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import edit_is_undone, guarded_edit
@@ -69,7 +70,7 @@ class EtcdMemberActivities:
         self._etcd = EtcdClient(tools)
         self._survivors = Survivors(tools)
 
-    @step(attempt=120, total=400)
+    @step("remove member {target.member_id} ({target.member_name})", attempt=120, total=400)
     async def remove_member(self, input: StepInput) -> MemberRemoved:
         """Remove the member with the target's ID. Idempotent: done if no survivor lists that ID.
 
@@ -169,7 +170,7 @@ class EtcdMemberActivities:
         The ConfigMap copy that the template refers to is ensured first, so that nothing happens between the checks and
         the removal.
         """
-        await keep_copy(self._tools, attempt, target)
+        await ensure_flag_copy(self._tools, attempt, target)
         # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
         alarms, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
@@ -195,7 +196,7 @@ class EtcdMemberActivities:
         except (OutcomeUnknown, Unreachable) as error:
             report_progress(f"member remove gave no answer: {error}")
 
-    @step(attempt=90, total=900)
+    @step("disarm the alarm of the removed member", attempt=90, total=900)
     async def disarm_alarm_of_removed_member(self, input: StepInput) -> StepResult:
         """Disarm the alarms of the removed member, which keep etcd from accepting writes. Done if no alarm is active.
 
@@ -225,7 +226,7 @@ class EtcdMemberActivities:
             output_of("etcdctl alarm disarm", await self._etcd.run_in_any(target, ["alarm", "disarm"]))
         return StepResult(note=str(alarms[0]))
 
-    @step(attempt=120, priority=FIRST)
+    @step("check whether a removal was sent", attempt=120, priority=FIRST)
     async def settle_removal(self, input: StepInput) -> RemovalSettled:
         """Find out whether a removal may have taken effect or still may, after all attempts to remove have ended.
 
@@ -251,14 +252,14 @@ class EtcdMemberActivities:
         listed = await removal.is_still_listed(self._survivors, input.target) if may_be_sent else None
         return RemovalSettled(may_be_sent=may_be_sent, is_removed=listed is False)
 
-    @step(attempt=120, priority=FIRST)
+    @step("find the changes from before the reset", attempt=120, priority=FIRST)
     async def recall_what_was_begun(self, input: StepInput) -> EarlierChanges:
         """After a workflow reset, find what the earlier run changed and whether it can be rolled back. Read-only.
 
         The record shows this. If the record is gone, or was rewritten after the reset, the survivors' member lists
         decide. Raises `LockLost` if the record belongs to another replacement.
         """
-        record = await Attempt(self._tools, input).look()
+        record = await Attempt(self._tools, input).peek()
         target = (record.target if record else None) or input.target
         if record is not None and record.furthest in PAST_THE_REMOVAL:
             passed = record.furthest is not Phase.REMOVING
@@ -287,9 +288,15 @@ class EtcdMemberActivities:
         name = stateful_set_name(target)
         if edit_is_undone(await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target):
             return SentRemoval.LOST
-        return await removal.find_out(self._survivors, target)
+        return await removal.determine_outcome(self._survivors, target)
 
-    @step(attempt=120, total=900)
+    @step(
+        lambda input: (
+            f"add {input.target.member_name} as a {'learner' if input.target.join_as_learner else 'voter'}"
+        ),
+        attempt=120,
+        total=900,
+    )
     async def add_member(self, input: StepInput) -> MemberAdded:
         """Add the new member with the old member's peer URLs, or wait until the etcd image has added it.
 
@@ -311,12 +318,12 @@ class EtcdMemberActivities:
         target = input.target
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             await release_node(self._tools, attempt, target, keep_exclusive=True)
-            explained = partial(naming_the_obstacle, tools=self._tools, target=target)
+            explained = partial(with_diagnosis, tools=self._tools, target=target)
             added = await wait_for_image(self._tools, self._survivors, target, explained)
             await attempt.write_down(new_member_id=added.member_id)
         return added
 
-    @step(attempt=MONTH, total=MONTH, waits=True)
+    @step("promote {new_member_id} when in sync", attempt=MONTH, total=MONTH, waits=True)
     async def promote_member(self, input: NewMemberInput) -> StepResult:
         """Wait until the learner is in sync, and promote it. Done if the new member is a voter.
 
@@ -333,7 +340,7 @@ class EtcdMemberActivities:
                     if await promote_when_it_answers(self._survivors, attempt, target, new_id):
                         return done
             await wait_until(
-                naming_the_obstacle(
+                with_diagnosis(
                     partial(promote, self._survivors, attempt, target, new_id), self._tools, target
                 ),
                 f"learner {new_id}",
@@ -342,7 +349,7 @@ class EtcdMemberActivities:
             )
         return done
 
-    @step(attempt=MONTH, total=MONTH, waits=True)
+    @step("wait for voter {new_member_id}", attempt=MONTH, total=MONTH, waits=True)
     async def wait_for_voter(self, input: NewMemberInput) -> MembersSeen:
         """Wait until the new member is a started voter that answers requests, in a Ready pod with `existing`.
 
@@ -371,7 +378,7 @@ class EtcdMemberActivities:
                 progress.report(f"member {new_id} serves, and pod {target.replica} has {flag}")
                 return flag == target.flag.existing
 
-            reached = naming_the_obstacle(is_healthy, self._tools, target)
+            reached = with_diagnosis(is_healthy, self._tools, target)
             await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=input.patience_seconds)
         return MembersSeen(members=members, note=f"{target.member_name} is {new_id}, {len(members)} voters")
 
@@ -379,7 +386,9 @@ class EtcdMemberActivities:
 def _is_first_attempt(input: StepInput) -> bool:
     """Whether this is the first attempt to remove the member, in this run and in all earlier runs."""
     fence = input.fence
-    return not fence.goes_on and fence.phase in BEFORE_THE_REMOVAL and activity.info().attempt == 1
+    return (
+        not fence.continues_earlier_run and fence.phase in BEFORE_THE_REMOVAL and activity.info().attempt == 1
+    )
 
 
 def _phase_before_removal(target: ReplacementTarget) -> Phase:

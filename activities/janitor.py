@@ -25,9 +25,10 @@ from replace_etcd.models.janitor import (
     TakeOverInput,
 )
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, ReplacementTarget
+from replace_etcd.models.plan import Backup
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import StepResult
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
 from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_lease_end

@@ -46,7 +46,6 @@ from replace_etcd.kubernetes.edits.drain import Drain
 from replace_etcd.kubernetes.edits.eviction import evict_until_decided
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
@@ -56,6 +55,7 @@ from replace_etcd.models.steps import (
     UncordonInput,
     WatchInput,
 )
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
@@ -76,7 +76,15 @@ class NodeActivities:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    @step(attempt=0, total=0, limit="hold", waits=True, interruptible=True, undo=("uncordon_node",))
+    @step(
+        "lock node {target.node}",
+        attempt=0,
+        total=0,
+        limit="hold",
+        waits=True,
+        interruptible=True,
+        undo=("uncordon_node",),
+    )
     async def take_node(self, input: StepInput) -> NodeTaken:
         """Reserve the node for this replacement by compare-and-swap, waiting while another replacement holds it.
 
@@ -118,14 +126,14 @@ class NodeActivities:
                     )
         return NodeTaken(waited=waited, note="waited for another replacement" if waited else "")
 
-    @step(attempt=60, total=400, undo=("uncordon_node",))
+    @step("cordon {target.node}", attempt=60, total=400, undo=("uncordon_node",))
     async def cordon_node(self, input: StepInput) -> StepResult:
         """Cordon the node, and annotate this user cluster as a holder of the cordon. Done if it is a holder."""
         change = partial(cordon, adopt=input.target.cordon_is_ours)
         async with fenced(self._tools, input, defer=True) as attempt:
             return StepResult(note=await self._patch(attempt, input.target, change))
 
-    @step(attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step("uncordon {target.node}", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
         """Remove this user cluster as a holder of the cordon. The last holder restores the node's schedulability.
 
@@ -136,11 +144,11 @@ class NodeActivities:
         async with fenced(self._tools, input, defer=True) as attempt:
             change = partial(uncordon, keep_exclusive=input.keeps_it)
             note = await self._patch(attempt, input.target, change, may_be_gone=True)
-            if input.fence.goes_on:
+            if input.fence.continues_earlier_run:
                 note += await self._release_others(attempt, input.target)
         return StepResult(note=note)
 
-    @step(attempt=120, total=400, interruptible=True)
+    @step("check that {target.replica} still fails", attempt=120, total=400, interruptible=True)
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
         """Probe the failed member several times, while the PodDisruptionBudget still exists. Read-only.
 
@@ -162,7 +170,13 @@ class NodeActivities:
             note=f"{target.member_name} has failed for long enough; the eviction probes it once more"
         )
 
-    @step(attempt=120, total=400, interruptible=True, priority=FIRST)
+    @step(
+        "evict {target.replica} from {target.node}, if it still fails",
+        attempt=120,
+        total=400,
+        interruptible=True,
+        priority=FIRST,
+    )
     async def evict_failed_pod(self, input: EvictionInput) -> StepResult:
         """Probe the failed member once more, then evict its pod by UID. Done when the eviction is accepted.
 
@@ -241,7 +255,7 @@ class NodeActivities:
             evicted = await drain.run()
         return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}")
 
-    @step(attempt=90, total=400, waits=True, interruptible=True)
+    @step("wait until {target.replica} has terminated", attempt=90, total=400, waits=True, interruptible=True)
     async def wait_until_failed_pod_is_gone(self, input: StepInput) -> StepResult:
         """Wait until the evicted pod has terminated, because its volume must be unused before the wipe. Read-only.
 

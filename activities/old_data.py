@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.pods.wipe import (
 )
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.steps import LeftInPlace, StepInput
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.step import MONTH, step
 from replace_etcd.toolbox import Toolbox
@@ -31,7 +31,7 @@ class OldDataActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=240, total=MONTH, waits=True)
+    @step("delete the old data on {target.claim}", attempt=240, total=MONTH, waits=True)
     async def delete_old_data(self, input: StepInput) -> LeftInPlace:
         """Delete the directory with the old data.
 

@@ -29,7 +29,7 @@ from replace_etcd.kubernetes.edits.disruption_budget import (
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
 from replace_etcd.models.phase import JOINING
-from replace_etcd.models.plan import Backup, ReplacementTarget
+from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import (
     BackedUp,
     BudgetDeleted,
@@ -39,6 +39,7 @@ from replace_etcd.models.steps import (
     StepInput,
     StepResult,
 )
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import BEFORE_OTHERS, FIRST, step
@@ -55,7 +56,7 @@ class PodDisruptionBudgetActivities:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    @step(attempt=30, total=400)
+    @step("back up PodDisruptionBudget {target.pdb}", attempt=30, total=400)
     async def back_up_pod_disruption_budget(self, input: StepInput) -> BackedUp:
         """Return a backup of the PodDisruptionBudget without its server-set fields, and store it in the record.
 
@@ -79,7 +80,7 @@ class PodDisruptionBudgetActivities:
             note=f"{backup.manifest['spec']}" if backup.manifest else "there is no PodDisruptionBudget",
         )
 
-    @step(attempt=60, total=180, priority=BEFORE_OTHERS)
+    @step("delete PodDisruptionBudget {target.pdb}", attempt=60, total=180, priority=BEFORE_OTHERS)
     async def delete_pod_disruption_budget(self, input: BudgetDeletionInput) -> BudgetDeleted:
         """Delete the backed-up PodDisruptionBudget, by UID and resourceVersion. Done if it is gone.
 
@@ -94,7 +95,7 @@ class PodDisruptionBudgetActivities:
             await attempt.end()
         return BudgetDeleted(note="" if deleted else "there is no PodDisruptionBudget", seen_to_fail_at=seen)
 
-    @step(attempt=60, total=180, priority=FIRST)
+    @step("protect the survivors from eviction", attempt=60, total=180, priority=FIRST)
     async def protect_survivors(self, input: BudgetInput) -> StepResult:
         """Ensure a PodDisruptionBudget that allows no eviction. Done if this temporary PDB exists.
 
@@ -118,7 +119,7 @@ class PodDisruptionBudgetActivities:
             return await self._tools.cluster.create(PDB, manifest, input.target.user_cluster)
         return await self._patch(attempt, input, lambda found: strict_patch(found, input), budget)
 
-    @step(attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step("restore PodDisruptionBudget {target.pdb}", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def restore_pod_disruption_budget(self, input: BudgetInput) -> LeftInPlace:
         """Restore the PodDisruptionBudget from its backup. A PDB that somebody else has changed is left as it is.
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 from temporalio import activity
 
 from replace_etcd.models.etcd_diagnosis import Cause
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.rights import check_rights
 from replace_etcd.preflight.credentials.root_identity import choose_client_endpoint
 from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.errors import Conflict, LockLost
-from replace_etcd.kubernetes.edits.flag_copy import give_up_copy
+from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome
@@ -30,7 +30,12 @@ class RecordActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=60, total=400, undo=("delete_replacement_record",))
+    @step(
+        "claim the record of {target.user_cluster}",
+        attempt=60,
+        total=400,
+        undo=("delete_replacement_record",),
+    )
     async def claim_replacement_record(self, input: StepInput) -> StepResult:
         """Create the record, or take it over from an earlier run that this run resumes.
 
@@ -47,7 +52,7 @@ class RecordActivities:
         send_event(self._tools, record)
         return StepResult(note=f"ConfigMap {input.target.user_cluster}/{self._tools.settings.record} created")
 
-    @step(attempt=90, priority=FIRST)
+    @step("write the reason into the record", attempt=90, priority=FIRST)
     async def close_replacement_record(self, input: ClosingInput) -> StepResult:
         """Write the outcome and its reason into the record, and release the record for a run that resumes it.
 
@@ -64,7 +69,9 @@ class RecordActivities:
             send_event(self._tools, closed, input.outcome)
         return StepResult(note=input.reason)
 
-    @step(attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step(
+        "delete the record of {target.user_cluster}", attempt=90, total=900, gives_back=True, priority=FIRST
+    )
     async def delete_replacement_record(self, input: StepInput) -> StepResult:
         """Delete the record, once no earlier attempt of this run can change anything.
 
@@ -76,10 +83,10 @@ class RecordActivities:
         must_know_earlier_changes(input)
         attempt = Attempt(self._tools, input)
         if input.target.user_cluster not in self._tools.records and await self._get(input) is None:
-            await give_up_copy(self._tools, input.target)
+            await release_flag_copy(self._tools, input.target)
             return StepResult(note="there was no record")
         config_map, record = await attempt.wait_for_turn()
-        await give_up_copy(self._tools, input.target)
+        await release_flag_copy(self._tools, input.target)
         metadata = config_map["metadata"]
         await self._tools.cluster.delete(
             CONFIG_MAP,

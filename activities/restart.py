@@ -10,7 +10,7 @@ import time
 from collections.abc import Sequence
 
 from replace_etcd.cluster import CLAIM, NODE, POD, Object
-from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout, with_way_out
+from replace_etcd.diagnosis.waiting import PodWatch, describe_with_remedy, explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
@@ -26,8 +26,8 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.placement.scheduling import obstacles
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.runtime.backoff import pause_after
@@ -48,7 +48,7 @@ class RestartActivities:
         self._survivors = Survivors(tools)
         self._template = StatefulSetTemplate(tools)
 
-    @step(attempt=300, total=1800, waits=True)
+    @step("restart {target.replica}", attempt=300, total=1800, waits=True)
     async def restart_replaced_pod(self, input: NewMemberInput) -> StepResult:
         """Delete each pod that has the flag `existing`, by UID, and wait until its member is a healthy voter again.
 
@@ -78,7 +78,13 @@ class RestartActivities:
             await release_node(self._tools, attempt, target, found=nodes.get(target.node))
         return StepResult(note=f"restarted: {', '.join(restarted) or 'none'}")
 
-    @step(attempt=180, waits=True, gives_back=True, priority=FIRST)
+    @step(
+        "restart {target.replica} with its original flag",
+        attempt=180,
+        waits=True,
+        gives_back=True,
+        priority=FIRST,
+    )
     async def replace_pod_with_wrong_flag(self, input: StepInput) -> LeftInPlace:
         """Compensation: delete the failed pod if it was re-created with `existing`, so that it gets the original flag.
 
@@ -236,7 +242,7 @@ class RestartActivities:
             pods = pods or await pods_of(self._tools, stateful_set)
             names = [pod["metadata"]["name"] for pod in pods]
             health = await read_statuses(
-                await self._survivors.having_asked_through(target, target.replica, ENDPOINT_STATUS),
+                await self._survivors.prefetch_through(target, target.replica, ENDPOINT_STATUS),
                 target,
                 names,
             )
@@ -246,7 +252,7 @@ class RestartActivities:
             pods = ()
             others = "".join(f", not {pod}" for pod in names if pod not in voters)
             found = await watch.diagnosis(next(iter(health.not_healthy), target.replica))
-            why = f": {with_way_out(found)}" if found else ""
+            why = f": {describe_with_remedy(found)}" if found else ""
             report_progress(f"{len(voters)} of {target.voters} voters healthy{others}{why}")
             await asyncio.sleep(pause_after(time.monotonic() - began))
 

@@ -25,9 +25,9 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod_name
-from replace_etcd.models.plan import Survivor
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
+from replace_etcd.models.target import Survivor
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.snapshot.file import SnapshotStatus, TrailingChecksum, mebibytes
 from replace_etcd.snapshot.in_pod import SnapshotInPod
@@ -59,7 +59,13 @@ class SnapshotActivities:
         self._survivors = Survivors(tools)
         self._transfers = Transfers(tools.settings)
 
-    @step(attempt=2 * HOUR, total=4 * HOUR, waits=True, interruptible=True)
+    @step(
+        "copy a snapshot of a survivor to the worker",
+        attempt=2 * HOUR,
+        total=4 * HOUR,
+        waits=True,
+        interruptible=True,
+    )
     async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
         """Copy a survivor's snapshot through the utility Pod to this worker; skipped without a snapshot directory.
 

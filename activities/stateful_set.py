@@ -11,21 +11,25 @@ from temporalio import activity
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.etcd.template import StatefulSetTemplate
-from replace_etcd.kubernetes.edits.flag_copy import keep_copy
-from replace_etcd.kubernetes.edits.headless_service import name_all_pods, name_ready_pods, way_to_restore
+from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
+from replace_etcd.kubernetes.edits.headless_service import (
+    publish_all_pods,
+    restore_headless_service,
+    way_to_restore,
+)
 from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
-    flag_back,
     flag_of,
+    flag_restoring_patch,
     on_delete_stays,
     pods_of,
     read_stateful_set,
-    strategy_meanwhile,
+    strategy_during_replacement,
     way_to_roll_out,
     would_restart,
 )
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.toolbox import Toolbox
@@ -40,7 +44,12 @@ class StatefulSetActivities:
         self._tools = tools
         self._template = StatefulSetTemplate(tools)
 
-    @step(attempt=90, total=400, undo=("restore_flag_and_strategy", "replace_pod_with_wrong_flag"))
+    @step(
+        "set the flag to existing and the strategy to OnDelete",
+        attempt=90,
+        total=400,
+        undo=("restore_flag_and_strategy", "replace_pod_with_wrong_flag"),
+    )
     async def join_existing_on_delete(self, input: StepInput) -> StepResult:
         """Set the flag to `existing` and the update strategy to `OnDelete` in one patch. Done if both are set.
 
@@ -50,7 +59,7 @@ class StatefulSetActivities:
 
         The flag is not edited if the image adds the new member, nor the strategy if a controller would revert it.
         """
-        target, temporary = input.target, strategy_meanwhile(input.target)
+        target, temporary = input.target, strategy_during_replacement(input.target)
 
         def decide(found: Object) -> Patch:
             flag, strategy = flag_of(found, target), found["spec"]["updateStrategy"]
@@ -71,13 +80,13 @@ class StatefulSetActivities:
             ]
 
         async with fenced(self._tools, input, defer=True) as attempt:
-            await keep_copy(self._tools, attempt, target)
+            await ensure_flag_copy(self._tools, attempt, target)
             await self._template.edit(attempt, target, decide)
             await self._widen_service(attempt, target)
         edit = target.joining.describe_edit(target.flag, "OnDelete")
         return StepResult(note=target.edit_policy.describe_edit(edit))
 
-    @step(attempt=90, total=900, gives_back=True)
+    @step("restore {target.flag.original}", attempt=90, total=900, gives_back=True)
     async def restore_initial_cluster_state(self, input: StepInput) -> StepResult:
         """Restore the flag, and keep the strategy `OnDelete` so that no pod restarts. Done if the flag is restored.
 
@@ -92,15 +101,20 @@ class StatefulSetActivities:
                 tested(target.flag.path, target.flag.existing),
                 replaced(target.flag.path, target.flag.original),
             ]
-            if found["spec"]["updateStrategy"] != strategy_meanwhile(target):
-                operations.append(replaced("/spec/updateStrategy", strategy_meanwhile(target)))
+            if found["spec"]["updateStrategy"] != strategy_during_replacement(target):
+                operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
             return operations
 
         async with fenced(self._tools, input, defer=True) as attempt:
             await self._template.edit(attempt, target, decide, waits=False)
         return StepResult(note=target.joining.describe_restored_flag(target.flag))
 
-    @step(attempt=90, total=900, gives_back=True)
+    @step(
+        lambda input: f"restore updateStrategy {input.target.update_strategy.get('type', '')}",
+        attempt=90,
+        total=900,
+        gives_back=True,
+    )
     async def restore_update_strategy(self, input: StepInput) -> LeftInPlace:
         """Restore the update strategy unless that would restart a pod, then the Service. Done if both are restored."""
         target = input.target
@@ -113,7 +127,7 @@ class StatefulSetActivities:
                     f"somebody else edits the StatefulSet: the flag is {flag_of(found, target)!r} again"
                 )
             return [
-                tested("/spec/updateStrategy", strategy_meanwhile(target)),
+                tested("/spec/updateStrategy", strategy_during_replacement(target)),
                 replaced("/spec/updateStrategy", target.update_strategy),
             ]
 
@@ -122,7 +136,7 @@ class StatefulSetActivities:
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             others = await self._restarted_by(target.update_strategy, stateful_set)
             left = []
-            if others and target.update_strategy != strategy_meanwhile(target):
+            if others and target.update_strategy != strategy_during_replacement(target):
                 left = [f"{on_delete_stays(others)}; {way_to_roll_out(target)}"]
             else:
                 # No pod differs from the template, so there is no need to wait for the controller.
@@ -130,7 +144,9 @@ class StatefulSetActivities:
             left += await self._restore_service(attempt, target)
         return LeftInPlace(note="; ".join(left) or f"{target.update_strategy}", left=left)
 
-    @step(attempt=120, gives_back=True, priority=FIRST)
+    @step(
+        "restore {target.flag.original} and the update strategy", attempt=120, gives_back=True, priority=FIRST
+    )
     async def restore_flag_and_strategy(self, input: StepInput) -> LeftInPlace:
         """Compensation: restore the flag, then the update strategy unless that would restart a survivor.
 
@@ -149,7 +165,9 @@ class StatefulSetActivities:
 
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Restore the flag, then the update strategy; return a message for each thing that was not restored."""
-        await self._template.edit(attempt, target, lambda found: flag_back(found, target) or [touch(found)])
+        await self._template.edit(
+            attempt, target, lambda found: flag_restoring_patch(found, target) or [touch(found)]
+        )
         found = await self._template.edit(attempt, target, untouch)
         serving = await self._template.restore_strategy(attempt, target)
         left = []
@@ -162,7 +180,7 @@ class StatefulSetActivities:
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Make the Service publish not-Ready pods. After the removal an error is only reported: the guard retries."""
         try:
-            await name_all_pods(self._tools, attempt, target)
+            await publish_all_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not target.is_removed:
                 raise
@@ -171,7 +189,7 @@ class StatefulSetActivities:
     async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Restore the headless Service. If that is impossible, return a message with the remedy instead of failing."""
         try:
-            await name_ready_pods(self._tools, attempt, target)
+            await restore_headless_service(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise

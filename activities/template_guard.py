@@ -3,9 +3,10 @@
 `replace_etcd.record.template_guard` explains why the edit must not be reverted while a member is missing.
 """
 
-from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, read_stateful_set
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
 from replace_etcd.models.steps import HoldInput, StepInput, StepResult
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import FIRST, report_progress, step
@@ -18,14 +19,14 @@ class GuardActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=90, total=400, priority=FIRST)
+    @step("record the reason for the hold", attempt=90, total=400, priority=FIRST)
     async def note_hold(self, input: HoldInput) -> StepResult:
         """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
             await attempt.write_down(reason=input.reason)
         return StepResult()
 
-    @step(attempt=600, limit="hold", waits=True)
+    @step("guard the survivors against a restart", attempt=600, limit="hold", waits=True)
     async def stand_guard(self, input: StepInput) -> StepResult:
         """Apply the edit of the StatefulSet again whenever somebody reverts it, until the step is cancelled.
 

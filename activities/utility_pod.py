@@ -20,8 +20,9 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready, uses_claim
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, ReplacementTarget, Verdict
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
@@ -39,7 +40,14 @@ class UtilityPodActivities:
         self._tools = tools
         self._etcd = EtcdClient(tools)
 
-    @step(attempt=150, total=400, waits=True, interruptible=True, undo=("delete_utility_pod",))
+    @step(
+        "create the utility Pod with {target.claim}",
+        attempt=150,
+        total=400,
+        waits=True,
+        interruptible=True,
+        undo=("delete_utility_pod",),
+    )
     async def create_utility_pod(self, input: StepInput) -> UtilityPodReady:
         """Create the utility Pod, wait until it is Ready, and check that the wipe would succeed.
 
@@ -80,7 +88,7 @@ class UtilityPodActivities:
         note += "".join(f"; {check.evidence}" for check in trial.checks if check.verdict is Verdict.WARN)
         return UtilityPodReady(uid=uid, member_inode=trial.member_inode, checks=trial.checks, note=note)
 
-    @step(attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
+    @step("delete the utility Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
     async def delete_utility_pod(self, input: StepInput) -> LeftInPlace:
         """Delete this run's utility Pod, and wait until it is gone, so that the member can start on the volume.
 

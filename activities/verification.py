@@ -16,8 +16,9 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     read_stateful_set,
 )
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import MembersSeen, NewMemberInput
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
@@ -34,7 +35,7 @@ class VerificationActivities:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    @step(attempt=90, total=900)
+    @step("verify: {target.voters} voters, one keyspace, nothing left behind", attempt=90, total=900)
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
         """Verify that etcd is healthy with the new member, and that the temporary changes are undone.
 
@@ -52,7 +53,7 @@ class VerificationActivities:
             )
         if activity.info().attempt >= HASH_ATTEMPTS:
             await must_have_data_of_survivors(self._survivors, target, health)
-        if problems := [*what_is_not_healthy(health, target, input.new_member_id), *objects]:
+        if problems := [*health_problems(health, target, input.new_member_id), *objects]:
             raise NotYet("; ".join(problems))
         return MembersSeen(
             members=health.members or [],
@@ -98,7 +99,7 @@ async def must_have_data_of_survivors(
     )
 
 
-def what_is_not_healthy(health: ClusterHealth, target: ReplacementTarget, new_id: str) -> list[str]:
+def health_problems(health: ClusterHealth, target: ReplacementTarget, new_id: str) -> list[str]:
     """Return every problem in the members' answers that contradicts a finished replacement."""
     problems = [f"{pod} does not answer: {answer.words}" for pod, answer in health.silent.items()]
     problems += [f"{pod} reports {', '.join(s.errors)}" for pod, s in health.statuses.items() if s.errors]

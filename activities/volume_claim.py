@@ -13,8 +13,8 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch, replaced, tested
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.steps import LeftInPlace, StepInput
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import report_progress, step
@@ -31,7 +31,7 @@ class VolumeClaimActivities:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    @step(attempt=120, total=1800, waits=True)
+    @step("keep {target.volume_to_leave}, and recreate {target.claim}", attempt=120, total=1800, waits=True)
     async def release_volume_claim(self, input: StepInput) -> LeftInPlace:
         """Retain the old volume, delete its claim, and wait until the new pod is scheduled.
 

@@ -15,7 +15,6 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-import yaml
 from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client, WorkflowHistory
 
@@ -24,15 +23,16 @@ from benchmarks.processes import busy_seconds, cpu_seconds, memory_mib
 from benchmarks.say import say
 from lab.processes import Component
 from lab.temporal_server import TemporalServer
-from replace_etcd.cli.demo.worker import worker_process
+from replace_etcd.cli.commands.demo.worker import worker_process
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Survey, SurveyRequest
 from replace_etcd.temporal import replacements
+from tests.support.backends.model import MADE_AT_ONCE, ModelBackend
 from tests.support.faults.nodes import Cluster, ModelCluster
 from tests.support.faults.proxy import Call
 from tests.support.faults.real_etcd import RealCluster
-from tests.support.faults.room import MADE_AT_ONCE, Room, a_room
+from tests.support.product import ProductHarness, product_on_model
 from workflows.survey_etcd import SurveyEtcd
 
 QUEUE = "benchmarks"
@@ -87,8 +87,8 @@ async def measure(sizes: list[str], settings: dict[str, float]) -> Fleets:
         size, real = int(requested.removesuffix(REAL)), requested.endswith(REAL)
         kind: type[Cluster] = IdleCluster if real else ModelCluster
         with tempfile.TemporaryDirectory(prefix="bench-") as name:
-            async with a_room(Path(name), Room[Cluster], kind) as (room, temporal):
-                fleet = await _fleet(size, room, temporal, Path(name), settings)
+            async with product_on_model(Path(name), kind) as product:
+                fleet = await _fleet(size, product, product.temporal, Path(name), settings)
                 found.append(fleet.model_copy(update={"etcd": "real"}) if real else fleet)
         say(_line(found[-1]))
         save("fleet", Fleets(machine=here, settings=settings, fleets=found))
@@ -96,14 +96,18 @@ async def measure(sizes: list[str], settings: dict[str, float]) -> Fleets:
 
 
 async def _fleet(
-    size: int, room: Room[Cluster], temporal: TemporalServer, directory: Path, settings: dict[str, float]
+    size: int,
+    product: ProductHarness[ModelBackend[Cluster]],
+    temporal: TemporalServer,
+    directory: Path,
+    settings: dict[str, float],
 ) -> Fleet:
     made_at_once = asyncio.Semaphore(MADE_AT_ONCE)
 
     async def failed() -> str:
         async with made_at_once:
-            cluster = await room.make("OrderedReady")
-            await room.fail(cluster)
+            cluster = await product.backend.make("OrderedReady")
+            await product.backend.fail(cluster)
             return cluster.namespace
 
     names = await asyncio.gather(*(failed() for _ in range(size)))
@@ -113,19 +117,22 @@ async def _fleet(
     def count(call: Call) -> None:
         counted[call.namespace] += 1
 
-    room.proxy.watchers.append(count)
-    made = worker_process(directory, temporal.address, _kubeconfig(directory, room), QUEUE, **settings)
+    product.proxy.watchers.append(count)
+    made = worker_process(directory, temporal.address, product.backend.worker_kubeconfig, QUEUE, **settings)
     await made.start()
     try:
-        return await _replaced(names, room, made, counted)
+        return await _replaced(names, product, made, counted)
     finally:
         await made.stop(grace=30)
 
 
 async def _replaced(
-    names: Sequence[str], room: Room[Cluster], made: Component, counted: Counter[str]
+    names: Sequence[str],
+    product: ProductHarness[ModelBackend[Cluster]],
+    made: Component,
+    counted: Counter[str],
 ) -> Fleet:
-    client, pid = room.temporal, made.pid
+    client, pid = product.client, made.pid
     assert pid is not None, made.last_words()  # noqa: S101
     async with asyncio.timeout(READY_WITHIN):
         while not await replacements.has_worker(client, QUEUE):  # noqa: ASYNC110 - the server is asked
@@ -212,23 +219,6 @@ class HistoryTiming:
     def _ended(self) -> dict[str, float]:
         """The time at which each activity first completed."""
         return {self._names[how.scheduled_event_id]: self._at[end] for end, how in reversed(self._ends)}
-
-
-def _kubeconfig(directory: Path, room: Room[Cluster]) -> Path:
-    """Write a kubeconfig for the proxy that counts requests. The proxy has the client certificate."""
-    file = directory / "kubeconfig"
-    cluster = {"name": "room", "cluster": {"server": room.proxy.address("worker")}}
-    context = {"name": "room", "context": {"cluster": "room", "user": "nobody"}}
-    config = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [cluster],
-        "contexts": [context],
-        "users": [{"name": "nobody", "user": {}}],
-        "current-context": "room",
-    }
-    file.write_text(yaml.safe_dump(config))
-    return file
 
 
 def _line(fleet: Fleet) -> str:

@@ -28,7 +28,7 @@ from replace_etcd.models.result import Outcome
 from tests.support.another_user_cluster import AnotherUserCluster
 from tests.support.api import Apis
 from tests.support.holds import waiting
-from tests.support.scene import NAMESPACE, Scene, scene_of
+from tests.support.product import NAMESPACE, ProductHarness, product_in_lab
 
 NODE, FAILED, SURVIVOR, ELSEWHERE = "node-2", "kube-etcd-1", "kube-etcd-0", "node-3"
 UNHURRIED = ("--heartbeat-interval=1000", "--election-timeout=10000", "--backend-batch-interval=1s")
@@ -65,14 +65,14 @@ async def measure(user_clusters: int, options: LabOptions) -> DeadNode:
     here = machine()
     shaped = options.model_copy(update={"shapes": ("soft-anti-affinity",), "on_disk": True})
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
-        async with scene_of(shaped, Path(name)) as scene:
-            others = await _made(scene, user_clusters - 1)
-            return await _lose_node(scene, others, here)
+        async with product_in_lab(shaped, Path(name)) as product:
+            others = await _made(product, user_clusters - 1)
+            return await _lose_node(product, others, here)
 
 
-async def _made(scene: Scene, number: int) -> list[AnotherUserCluster]:
+async def _made(product: ProductHarness, number: int) -> list[AnotherUserCluster]:
     """Create `number` more user clusters, and an unclaimed disk for every user cluster."""
-    found = [AnotherUserCluster(scene.cluster, f"user-cluster-{each}") for each in range(2, number + 2)]
+    found = [AnotherUserCluster(product.cluster, f"user-cluster-{each}") for each in range(2, number + 2)]
     at_once = asyncio.Semaphore(MADE_AT_ONCE)
 
     async def make(one: AnotherUserCluster) -> None:
@@ -85,19 +85,19 @@ async def _made(scene: Scene, number: int) -> list[AnotherUserCluster]:
         spare = spare_volume(ELSEWHERE)
         spare["metadata"]["name"] = f"{namespace}-spare"
         spare["spec"]["local"]["path"] = f"/mnt/disks/{namespace}-spare"
-        await scene.cluster.create(VOLUME, spare)
+        await product.cluster.create(VOLUME, spare)
     return found
 
 
-async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machine) -> DeadNode:
+async def _lose_node(product: ProductHarness, others: list[AnotherUserCluster], here: Machine) -> DeadNode:
     *waiting_last, without_quorum = others
     await without_quorum.destroy(SURVIVOR, for_good=True)
-    await scene.lab.start_traffic()
-    await scene.lab.power_off(NODE)
-    while (await scene.lab.status()).nodes[NODE]:  # noqa: ASYNC110 - polls the lab
+    await product.lab.start_traffic()
+    await product.lab.power_off(NODE)
+    while (await product.lab.status()).nodes[NODE]:  # noqa: ASYNC110 - polls the lab
         await asyncio.sleep(POLL_SECONDS)
-    run = await _started(scene)
-    failed_before = await _failed_on_page(scene)
+    run = await _started(product)
+    failed_before = await _failed_on_page(product)
     say(f"{NODE} is not Ready; the page lists {failed_before} as failed; {run.id} waits for approval")
     await run.execute_update("confirm_node_down", {"by": "benchmark", "reason": "it was turned off"})
     began = time.monotonic()
@@ -105,18 +105,18 @@ async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machi
     victim = await _still_queued(run, waiting_last)
     await victim.destroy(SURVIVOR, for_good=True)
     say(f"{victim.namespace} has lost its quorum, too; now the worker is killed")
-    await scene.worker.kill()
-    await scene.worker.start()
+    await product.worker.kill()
+    await product.worker.start()
     result = await _end_of(run)
     wall = time.monotonic() - began
-    failed_after = await _failed_on_page(scene)
+    failed_after = await _failed_on_page(product)
     say(f"{result.reason}; the page lists {failed_after} as failed")
     left = {each.user_cluster for each in result.replicas if each.outcome is not Outcome.REPLACED}
     if left != (wanted := {victim.namespace, without_quorum.namespace}):
         raise RuntimeError(
             f"expected only {sorted(wanted)} to be refused, but these were not replaced: {sorted(left)}"
         )
-    report = await scene.judgement()
+    report = await product.judgement()
     for one in others:
         if one not in (victim, without_quorum):
             await one.has_every_key()
@@ -133,11 +133,11 @@ async def _lose_node(scene: Scene, others: list[AnotherUserCluster], here: Machi
     )
 
 
-async def _failed_on_page(scene: Scene) -> int:
+async def _failed_on_page(product: ProductHarness) -> int:
     """How many user clusters the API's page lists as not healthy."""
     with tempfile.TemporaryDirectory(prefix="api-") as name:
         async with AsyncExitStack() as stack:
-            apis = Apis(scene.client, Path(name), TASK_QUEUE, stack)
+            apis = Apis(product.client, Path(name), TASK_QUEUE, stack)
             reader = httpx.BasicAuth("", apis.secrets["reader"])
             page = await apis.one().get("/etcd-clusters?failed=true", None, auth=reader)
     listed = re.search(r"(\d+) of \d+ etcd listed", page.text)
@@ -146,8 +146,8 @@ async def _failed_on_page(scene: Scene) -> int:
     return int(listed[1])
 
 
-async def _started(scene: Scene) -> WorkflowHandle[Any, FailedReplicasResult]:
-    run = await scene.client.start_workflow(
+async def _started(product: ProductHarness) -> WorkflowHandle[Any, FailedReplicasResult]:
+    run = await product.client.start_workflow(
         "ReplaceFailedReplicas",
         {"node": NODE, "new_volume": True},
         id=f"replace-failed-etcd.node.{NODE}",

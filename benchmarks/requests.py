@@ -19,8 +19,9 @@ from replace_etcd.temporal import replacements
 from tests.support.faults.etcdctl import Answer
 from tests.support.faults.nodes import ModelCluster
 from tests.support.faults.proxy import Call, command_of
-from tests.support.faults.room import Room, a_room, worker
 from tests.support.faults.user_cluster import FAILED
+from tests.support.faults.workers import matrix_worker
+from tests.support.product import product_on_model
 
 QUEUE = "requests"
 LIMIT = "--command-timeout="
@@ -83,15 +84,17 @@ async def measure(settings: dict[str, object]) -> Requests:
     """Replace one member, and count the requests."""
     found: dict[str, Counter[str]] = {}
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
-        async with a_room(Path(name), Room[Silent], Silent) as (room, temporal):
-            cluster = await room.make("OrderedReady")
-            await room.fail(cluster)
-            room.proxy.watchers.append(partial(_count, found))
-            process = worker(Path(name), QUEUE, room.proxy, temporal, hurry=False, **settings)
+        async with product_on_model(Path(name), Silent) as product:
+            cluster = await product.backend.make("OrderedReady")
+            await product.backend.fail(cluster)
+            product.proxy.watchers.append(partial(_count, found))
+            process = matrix_worker(
+                Path(name), QUEUE, product.proxy, product.temporal, hurry=False, **settings
+            )
             await process.start()
             try:
                 request = ReplacementRequest(user_cluster=cluster.namespace)
-                run = await replacements.start(room.temporal, request, QUEUE)
+                run = await replacements.start(product.client, request, QUEUE)
                 ending = await replacements.ending(run)
             finally:
                 await process.stop(grace=5)

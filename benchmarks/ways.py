@@ -24,8 +24,8 @@ from lab.fixture.names import NAMESPACE, REPLICAS, USER_CLUSTER, node_of
 from lab.models import Fault
 from lab.options import LabOptions
 from lab.runner import running_lab
-from replace_etcd.cli.demo.system import DemoSystem, running_system
-from replace_etcd.cli.views import Narrator
+from replace_etcd.cli.commands.demo.system import DemoSystem, running_system
+from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 

@@ -156,7 +156,7 @@ FINAL = [
     )
 ]
 # These errors are not retried even in compensations and in steps after the member's removal.
-LATE = [
+ALWAYS_FINAL = [
     error.type_name
     for error in (
         *(LockLost, RemovalForgotten),  # another run holds the record, so this run may not act

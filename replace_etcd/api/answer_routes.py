@@ -91,7 +91,7 @@ async def _send(
     try:
         async with temporal_errors():
             await replacements.answer(run, update, argument, within=timeout)
-    except replacements.NotTaken as error:
+    except replacements.AnswerRejected as error:
         await _record_rejected(services, found, update, argument, str(error))
         raise Problem(409, "not-taken", str(error), replacement=found.run_id) from None
     except TimeoutError as error:

@@ -55,7 +55,7 @@ class StartResult:
 class AlreadyRunningProblem(Problem):
     """409: another replacement of this user cluster is running."""
 
-    def __init__(self, services: Services, error: replacements.AlreadyRuns) -> None:
+    def __init__(self, services: Services, error: replacements.ReplacementAlreadyRunning) -> None:
         super().__init__(
             409,
             "already-runs",
@@ -211,7 +211,7 @@ async def _start(
                 wanted_id=workflow_id,
                 memo={MEMO: key.text} if key else None,
             )
-        except replacements.AlreadyRuns as error:
+        except replacements.ReplacementAlreadyRunning as error:
             if key is not None and (run_id := await _find_newest_run(services.client, workflow_id, key)):
                 return StartResult(workflow_id, run_id, repeated=True)
             raise AlreadyRunningProblem(services, error) from None

@@ -10,8 +10,8 @@ from replace_etcd.audit.log import AuditLog
 from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal.admin_clusters import is_of_another, prefix_of
-from replace_etcd.temporal.runs import ReplacementRuns, UntoldEnd
+from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster, prefix_of
+from replace_etcd.temporal.runs import ReplacementRuns, UnrecordedEnd
 
 # A run records its end within seconds, and so does the janitor when it restores an interrupted run's changes.
 SILENT_FOR = timedelta(seconds=60)
@@ -43,16 +43,18 @@ async def _complete(
     audit: AuditLog, runs: ReplacementRuns, recorded: Collection[str], admin_cluster: str
 ) -> None:
     for view in await audit.unfinished(datetime.now(UTC) - SILENT_FOR):
-        if view.run_id in recorded or is_of_another(admin_cluster, view.workflow_id, view.user_cluster):
+        if view.run_id in recorded or belongs_to_another_admin_cluster(
+            admin_cluster, view.workflow_id, view.user_cluster
+        ):
             continue
-        end = await runs.untold_end(view.workflow_id, view.run_id)
+        end = await runs.unrecorded_end(view.workflow_id, view.run_id)
         # The janitor deletes the record before it writes to the audit, so it may still be about to record the end.
         name = f"{prefix_of('', admin_cluster)}{view.user_cluster}"
         if end is not None and not await runs.is_restored(name, view.run_id):
             await audit.append([_end(view, end)])
 
 
-def _end(view: ReplacementView, end: UntoldEnd) -> AuditEvent:
+def _end(view: ReplacementView, end: UnrecordedEnd) -> AuditEvent:
     kind = EventKind.INTERRUPTED if end.outcome is Outcome.INTERRUPTED else EventKind.FINISHED
     return AuditEvent(
         run_id=view.run_id,

@@ -16,7 +16,7 @@ from replace_etcd.audit import chain, events, idempotency, queries, schema
 from replace_etcd.audit.idempotency import KeyConflict, KeyEntry
 from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable
-from replace_etcd.audit.views import Filters, Page, ReplacementDetails, ReplacementView, story_of
+from replace_etcd.audit.views import Filters, Page, ReplacementDetails, ReplacementView, details_of
 from replace_etcd.models.audit import AuditEvent, EventKind
 
 __all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
@@ -85,7 +85,7 @@ class AuditStore:
     def show(self, run_id: str) -> ReplacementDetails | None:
         """The details of one run; None if the audit has no event of that run."""
         found = self.events_of(run_id)
-        return story_of(found) if found else None
+        return details_of(found) if found else None
 
     def find(self, *names: str) -> str | None:
         """Resolve a run id, a unique prefix of a run id, or a workflow id to a run id; None if nothing matches."""

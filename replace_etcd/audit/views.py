@@ -144,7 +144,7 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
     )
 
 
-def story_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
+def details_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
     """Compute the details of one run from all its events."""
     started, planned = _last(events, EventKind.STARTED), _last(events, EventKind.PLANNED)
     finished, end = _last(events, EventKind.FINISHED), _last(events, *ENDS)

@@ -21,7 +21,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.temporal import replacements, service, worker_queries
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
-from replace_etcd.temporal.outages import PASSING
+from replace_etcd.temporal.outages import TRANSIENT_STATUSES
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
@@ -62,7 +62,7 @@ async def temporal_errors() -> AsyncIterator[None]:
         yield
     except (service.NotReady, CannotDecrypt) as error:
         raise CliError(str(error)) from None
-    except replacements.AlreadyRuns as error:
+    except replacements.ReplacementAlreadyRunning as error:
         name = user_cluster_of(error.workflow_id)
         raise CliError(f"{error}; follow it with: replace-etcd watch {name}", Exit.REFUSED) from None
     except RPCError as error:
@@ -138,7 +138,7 @@ async def retry_during_outage(
         try:
             return await call()
         except RPCError as error:
-            if error.status not in PASSING:
+            if error.status not in TRANSIENT_STATUSES:
                 raise
             await _wait_for_temporal(run, error, report)
 

@@ -14,10 +14,10 @@ from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.errors import CannotStart, NotYet, RecordGone
-from replace_etcd.etcd.progress import PASSING, Progress, Reached
+from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.etcd_diagnosis import Cause, MemberDiagnosis
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -59,7 +59,7 @@ class PodWatch:
         if at_once or time.monotonic() >= self._due:
             try:
                 await self._refresh(pod)
-            except PASSING as error:  # keep the previous diagnosis
+            except TRANSIENT_ERRORS as error:  # keep the previous diagnosis
                 report_progress(f"{pod} could not be diagnosed: {error}")
             self._due = time.monotonic() + DIAGNOSIS_SECONDS
         return self._found
@@ -94,12 +94,12 @@ def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> 
     return has_crashed and status.get("restartCount", 0) >= RESTART_LIMITS.get(finding.cause, float("inf"))
 
 
-def with_way_out(found: MemberDiagnosis) -> str:
+def describe_with_remedy(found: MemberDiagnosis) -> str:
     """Format the diagnosis of a member, followed by its remedy."""
     return f"{found}; {found.way_out}" if found.way_out else str(found)
 
 
-def naming_the_obstacle(reached: Reached, tools: Toolbox, target: ReplacementTarget) -> Reached:
+def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget) -> Reached:
     """Wrap a polled condition so that each unsuccessful poll reports the diagnosis of the new member.
 
     The wrapper raises `CannotStart` if waiting cannot help.
@@ -113,12 +113,14 @@ def naming_the_obstacle(reached: Reached, tools: Toolbox, target: ReplacementTar
             seen = progress.last_report
         except RecordGone:
             raise
-        except PASSING as error:
+        except TRANSIENT_ERRORS as error:
             seen = str(error)
         found = await watch.diagnosis(target.replica)
         if found and watch.waiting_cannot_help:
-            raise CannotStart(f"the new member cannot join, and waiting does not help: {with_way_out(found)}")
-        raise NotYet(with_way_out(found) if found else seen)
+            raise CannotStart(
+                f"the new member cannot join, and waiting does not help: {describe_with_remedy(found)}"
+            )
+        raise NotYet(describe_with_remedy(found) if found else seen)
 
     return watched
 
@@ -130,7 +132,7 @@ async def explaining_timeout(tools: Toolbox, target: ReplacementTarget, pod: str
         yield
     except NotYet as error:
         found = await PodWatch(tools, target).diagnosis(pod, at_once=True)
-        raise NotYet(f"{error}; {with_way_out(found)}" if found else str(error)) from error
+        raise NotYet(f"{error}; {describe_with_remedy(found)}" if found else str(error)) from error
 
 
 def _node_of(pod: Object | None) -> str:

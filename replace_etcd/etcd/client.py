@@ -19,7 +19,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.batch import in_one_command, split_results
 from replace_etcd.etcd.client_pod import ClientPod, needs_client_pod
-from replace_etcd.etcd.command_results import words_of
+from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -34,7 +34,8 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
-from replace_etcd.models.plan import EtcdctlAccess, Member, ReplacementTarget
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -146,7 +147,7 @@ class EtcdClient:
         async with self._turn(place, pod):
             return await self.run(place, pod, question, seconds=seconds)
 
-    async def having_asked(self, place: Place, questions: Mapping[str, Sequence[list[str]]]) -> "EtcdClient":
+    async def prefetch(self, place: Place, questions: Mapping[str, Sequence[list[str]]]) -> "EtcdClient":
         """Prefetch the given queries with one exec for each pod; return a client with these and the earlier results.
 
         Queries that need the client Pod are not prefetched, and nothing is if the image has no shell. The returned
@@ -155,7 +156,7 @@ class EtcdClient:
         answers = await gather(*(self._prefetch_pod(place, pod, asked) for pod, asked in questions.items()))
         return EtcdClient(self._tools, {**self._known, **dict(zip(questions, answers, strict=True))})
 
-    async def having_asked_through(
+    async def prefetch_through(
         self, target: ReplacementTarget, pod: str, question: list[str], *, own: list[str] | None = None
     ) -> "EtcdClient":
         """Prefetch the status or the member list from a pod's member and from all survivors, with one exec in that pod.
@@ -189,7 +190,7 @@ class EtcdClient:
             tools.asked_apart.add(target.user_cluster)
         return EtcdClient(tools, known)
 
-    def known_answer(self, pod: str, question: list[str]) -> CommandResult | None:
+    def prefetched_result(self, pod: str, question: list[str]) -> CommandResult | None:
         """Return a successful prefetched result without consuming it; None if there is no such result."""
         answer = self._known.get(pod, {}).get(tuple(question))
         return answer if isinstance(answer, CommandResult) and answer.exit_code == 0 else None
@@ -278,5 +279,5 @@ class EtcdClient:
 def output_of(command: str, answer: CommandResult) -> str:
     """Return the standard output of a command; raise `CommandFailed` if its exit code is not 0."""
     if answer.exit_code != 0:
-        raise CommandFailed(command, answer.exit_code, words_of(answer.stderr or answer.stdout))
+        raise CommandFailed(command, answer.exit_code, error_message(answer.stderr or answer.stdout))
     return answer.stdout

@@ -22,7 +22,7 @@ from replace_etcd.kubernetes.pods.client_pod import (
 )
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 60.0

@@ -77,7 +77,7 @@ async def answer_of(ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> Comma
                 return CommandOutcome(error=error)
 
 
-def words_of(output: str) -> str:
+def error_message(output: str) -> str:
     """Extract the error message from a tool's output, without the JSON of its log lines.
 
     `etcdctl` logs the real cause as a line of JSON, sometimes with a stack trace, and then prints only a timeout.

@@ -11,7 +11,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from replace_etcd.models import Message
-from replace_etcd.models.plan import EtcdctlAccess, Member
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import EtcdctlAccess
 
 CLIENT_PORT = 2379
 ENDPOINT_STATUS = ["endpoint", "status", "-w", "json"]

@@ -4,7 +4,7 @@ from datetime import datetime
 from typing import TypeGuard
 
 from replace_etcd.cluster import Object
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 
 SEEN_SECONDS = 30.0
 SHARE_BY_PREFLIGHT = 0.5

@@ -21,7 +21,8 @@ from replace_etcd.etcd.etcdctl import (
     MemberStatus,
 )
 from replace_etcd.etcd.keyspace import NEWEST_HASH, hash_at_revision_of, hash_difference
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
 
 CLOSE_RAFT_INDEXES = 5000
@@ -122,7 +123,7 @@ async def read_statuses(
     )
 
 
-async def having_asked_and_hashed(
+async def prefetch_with_hashes(
     etcd: EtcdClient, place: Place, questions: Mapping[str, Sequence[list[str]]]
 ) -> EtcdClient:
     """Prefetch the given queries and `hashkv` with one exec for each pod; return a client with the results.
@@ -130,10 +131,10 @@ async def having_asked_and_hashed(
     The first pod is queried before the others, because they must compute their hashes at the first pod's revision.
     """
     first, *others = questions
-    etcd = await etcd.having_asked(place, {first: [*questions[first], NEWEST_HASH]})
-    newest = etcd.known_answer(first, NEWEST_HASH)
+    etcd = await etcd.prefetch(place, {first: [*questions[first], NEWEST_HASH]})
+    newest = etcd.prefetched_result(first, NEWEST_HASH)
     hashes = [hash_at_revision_of(newest)] if newest else []
-    return await etcd.having_asked(place, {pod: [*questions[pod], *hashes] for pod in others})
+    return await etcd.prefetch(place, {pod: [*questions[pod], *hashes] for pod in others})
 
 
 async def read_health(
@@ -146,7 +147,7 @@ async def read_health(
     """
     questions = {pod: [ENDPOINT_STATUS, *([MEMBER_LIST] if pod in listed_by else [])] for pod in pods}
     questions[pods[0]].append(ALARM_LIST)
-    etcd = await having_asked_and_hashed(etcd, place, questions)
+    etcd = await prefetch_with_hashes(etcd, place, questions)
     unanswered: list[str] = []
 
     async def answer(ask: Callable[[], Awaitable[T]]) -> T | None:

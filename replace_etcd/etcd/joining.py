@@ -13,14 +13,15 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
 )
-from replace_etcd.etcd.command_results import answer_of, words_of
+from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST, MemberStatus, same_member
-from replace_etcd.etcd.progress import PASSING, Progress, Reached, wait_until
+from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.patches import ChangePermit
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import MemberAdded
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -64,7 +65,7 @@ async def add_until_listed(
                 await permit.check_before_change()
                 answer = await survivors.run_in_any(target, command, turn=refusals)
                 if answer.exit_code != 0:
-                    refusals, last_error = refusals + 1, words_of(answer.stderr)
+                    refusals, last_error = refusals + 1, error_message(answer.stderr)
                     report_progress(f"etcd does not accept the new member yet: {last_error}")
                     await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
@@ -125,7 +126,7 @@ async def watch_new_pod(
             seconds=min(seconds, WATCH_SECONDS),
             exists=True,
         )
-    except PASSING as error:
+    except TRANSIENT_ERRORS as error:
         report_progress(f"waiting for pod {target.replica}: {error}")
         return None
 
@@ -155,7 +156,7 @@ async def promote_when_it_answers(
         )
     except RecordGone:
         raise
-    except PASSING as error:  # the caller's polls will find the cause
+    except TRANSIENT_ERRORS as error:  # the caller's polls will find the cause
         report_progress(f"waiting for learner {member_id}: {error}")
         return False
 
@@ -181,7 +182,7 @@ async def promote(
     learner = await answer_of(partial(survivors.status, target, target.replica))
     distance = f"learner {target.member_name} does not answer yet: it starts, or receives the snapshot"
     if learner.value is not None:
-        distance = how_far(learner.value, survivor)
+        distance = describe_lag(learner.value, survivor)
         progress.see(learner.value.raft_applied_index)
     progress.report(f"{distance}; etcd refuses the promotion: {refusal}")
     return False
@@ -198,14 +199,14 @@ async def _send_promotion(
     turn = next((number for number, each in enumerate(target.survivors) if each.member_id == leader_id), 0)
     await permit.check_before_change()
     answer = await survivors.run_in_any(target, ["member", "promote", member_id], turn=turn)
-    return "" if answer.exit_code == 0 else words_of(answer.stderr) or f"exit code {answer.exit_code}"
+    return "" if answer.exit_code == 0 else error_message(answer.stderr) or f"exit code {answer.exit_code}"
 
 
 async def serving_members(
     survivors: Survivors, target: ReplacementTarget, member_id: str, progress: Progress
 ) -> list[Member]:
     """Return the agreed member list once the new member is a started, healthy voter; until then an empty list."""
-    etcd = await survivors.having_asked_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
+    etcd = await survivors.prefetch_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
     members = await etcd.agreed_members(target, pods_of_survivors(target))
     member = find_member(members, member_id)
     progress.see(
@@ -224,7 +225,7 @@ async def serving_members(
     return members if member.started and not member.learner else []
 
 
-def how_far(learner: MemberStatus, survivor: MemberStatus) -> str:
+def describe_lag(learner: MemberStatus, survivor: MemberStatus) -> str:
     """Describe how many raft entries the learner is behind."""
     behind = max(0, survivor.raft_index - learner.raft_applied_index)
     return f"learner at raft index {learner.raft_applied_index} of {survivor.raft_index}, {behind} behind"

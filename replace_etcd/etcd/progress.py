@@ -20,7 +20,15 @@ from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 # Errors after which a wait continues: they are transient, or a person can fix them meanwhile. `RecordGone` is not.
-PASSING = (CommandFailed, NotStarted, NotYet, PreconditionFailed, OutcomeUnknown, ClusterError, Unreachable)
+TRANSIENT_ERRORS = (
+    CommandFailed,
+    NotStarted,
+    NotYet,
+    PreconditionFailed,
+    OutcomeUnknown,
+    ClusterError,
+    Unreachable,
+)
 
 
 class Progress:
@@ -43,7 +51,7 @@ class Progress:
             self._seen.add(sign)
             self._since = time.monotonic()
 
-    def must_go_on(self, why: str) -> None:
+    def must_be_progressing(self, why: str) -> None:
         """Raise `NoProgress` if there has been no progress for too long."""
         if time.monotonic() - self._since > self._seconds:
             raise NoProgress(f"{self._what}: no progress for {self._seconds:.0f} s; {why}")
@@ -64,8 +72,8 @@ async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: fl
             why = progress.last_report
         except RecordGone:  # this attempt may no longer act; the next attempt re-creates the record
             raise
-        except PASSING as error:
+        except TRANSIENT_ERRORS as error:
             why = str(error)
             report_progress(f"waiting for {what}: {why}")
-        progress.must_go_on(why)
+        progress.must_be_progressing(why)
         await asyncio.sleep(pause_after(time.monotonic() - began))

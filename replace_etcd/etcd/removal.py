@@ -11,7 +11,8 @@ from replace_etcd.errors import NotSent, OutcomeUnknown, PreconditionFailed, Rep
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import same_member
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.step import report_progress
 
 POLL_SECONDS = 0.2
@@ -107,7 +108,7 @@ async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
         return False
 
 
-async def find_out(survivors: Survivors, target: ReplacementTarget) -> SentRemoval:
+async def determine_outcome(survivors: Survivors, target: ReplacementTarget) -> SentRemoval:
     """Poll the survivors for the outcome of a removal whose result was not recorded, for at most `ASKED_SECONDS`."""
     until = time.monotonic() + ASKED_SECONDS
     while time.monotonic() < until:

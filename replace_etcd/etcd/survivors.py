@@ -29,7 +29,8 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
 )
 from replace_etcd.etcd.health import read_statuses, unplanned_members
-from replace_etcd.models.plan import Member, ReplacementTarget, Survivor
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 
@@ -52,7 +53,7 @@ class Survivors(EtcdClient):
     async def members(self, target: ReplacementTarget) -> list[Member]:
         """The member list that every survivor confirms; `NotYet` while they differ."""
         pods = pods_of_survivors(target)
-        etcd = await self.having_asked_through(target, pods[0], MEMBER_LIST)
+        etcd = await self.prefetch_through(target, pods[0], MEMBER_LIST)
         return await etcd.agreed_members(target, pods)
 
     async def members_by_any(self, target: ReplacementTarget) -> list[Member]:
@@ -134,7 +135,7 @@ class Survivors(EtcdClient):
         """Check that every survivor answers, has a leader and has the planned id; `NotYet` if that may be temporary."""
         pods = pods_of_survivors(target)
         health = await read_statuses(
-            await self.having_asked_through(target, pods[0], ENDPOINT_STATUS), target, pods
+            await self.prefetch_through(target, pods[0], ENDPOINT_STATUS), target, pods
         )
         if others := unplanned_members(health, target):
             raise PreconditionFailed("; ".join(others))

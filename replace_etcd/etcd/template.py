@@ -7,14 +7,14 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
-    must_be_pinned,
+    must_match_target,
     pods_of,
     read_stateful_set,
     stateful_set_name,
-    strategy_back,
+    strategy_restoring_patch,
     would_restart,
 )
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 OBSERVED_SECONDS = 30.0
@@ -35,7 +35,7 @@ class StatefulSetTemplate:
         the edited flag.
         """
         stateful_set = await read_stateful_set(self._tools, target)
-        if not strategy_back(stateful_set, target):
+        if not strategy_restoring_patch(stateful_set, target):
             return []
         serving = [
             pod["metadata"]["name"]
@@ -43,7 +43,9 @@ class StatefulSetTemplate:
             if would_restart(pod, stateful_set, target.update_strategy) and await self._may_serve(target, pod)
         ]
         if not serving:
-            await self.edit(permit, target, lambda found: strategy_back(found, target), found=stateful_set)
+            await self.edit(
+                permit, target, lambda found: strategy_restoring_patch(found, target), found=stateful_set
+            )
         return serving
 
     async def _may_serve(self, target: ReplacementTarget, pod: Object) -> bool:
@@ -65,13 +67,13 @@ class StatefulSetTemplate:
         """Patch the target's StatefulSet, and with `waits` wait until its controller has observed the change."""
 
         def decide(found: Object | None) -> Patch:
-            return change(must_be_pinned(found, target))
+            return change(must_match_target(found, target))
 
         name = stateful_set_name(target)
         edited = await guarded_patch(
             self._tools, permit, STATEFUL_SET, name, target.user_cluster, change=decide, found=found
         )
-        edited = must_be_pinned(edited, target)
+        edited = must_match_target(edited, target)
         if waits:
             await self.wait_until_observed(edited, target)
         return edited
@@ -91,4 +93,4 @@ class StatefulSetTemplate:
             seconds=OBSERVED_SECONDS,
             after=changed,
         )
-        return must_be_pinned(observed, target)
+        return must_match_target(observed, target)

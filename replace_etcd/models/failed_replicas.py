@@ -11,7 +11,6 @@ from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.notice import WaitReason
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.request import (
     Approval,
     DrainMode,
@@ -25,6 +24,7 @@ from replace_etcd.models.request import (
 )
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
 from replace_etcd.models.steps import LONG_AGO, StepResult
+from replace_etcd.models.target import ReplacementTarget
 
 WORKFLOW_TYPE = "ReplaceFailedReplicas"
 ID_PREFIX = "replace-failed-etcd."

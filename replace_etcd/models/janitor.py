@@ -12,10 +12,11 @@ from pydantic import Field, model_validator
 
 from replace_etcd.models import Input, Message, Successor
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, ReplacementTarget
+from replace_etcd.models.plan import Backup
 from replace_etcd.models.request import FreeText, Namespace
 from replace_etcd.models.result import Outcome, Step
 from replace_etcd.models.steps import Fence, StepResult
+from replace_etcd.models.target import ReplacementTarget
 
 WORKFLOW_TYPE = "RestoreInterruptedReplacement"
 ID_PREFIX = "restore-etcd."  # followed by the user cluster, so that Temporal refuses a second restoration

@@ -8,12 +8,8 @@ from pydantic import Field
 
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.flag import FlagPlace as FlagPlace  # noqa: PLC0414
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.target import EtcdctlAccess as EtcdctlAccess  # noqa: PLC0414
-from replace_etcd.models.target import IfSet as IfSet  # noqa: PLC0414
-from replace_etcd.models.target import ReplacementTarget as ReplacementTarget  # noqa: PLC0414
-from replace_etcd.models.target import Survivor as Survivor  # noqa: PLC0414
+from replace_etcd.models.target import IfSet, ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 
 NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"

@@ -11,8 +11,9 @@ from pydantic import Field
 
 from replace_etcd.models import Successor
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, ReplacementTarget
+from replace_etcd.models.plan import Backup
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.target import ReplacementTarget
 
 RECORD = "record.json"
 BY_HAND = "what-to-do-by-hand.txt"

@@ -6,7 +6,8 @@ from enum import StrEnum
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, DrainedPod, IfSet, Member, Plan
+from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
+from replace_etcd.models.target import IfSet
 
 
 class Outcome(StrEnum):

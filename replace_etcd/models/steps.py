@@ -8,8 +8,9 @@ from replace_etcd.models import Message, Successor
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, Check, IfSet, Member, Plan, ReplacementTarget
+from replace_etcd.models.plan import Backup, Check, Member, Plan
 from replace_etcd.models.result import Outcome, Snapshot
+from replace_etcd.models.target import IfSet, ReplacementTarget
 
 LONG_AGO = datetime.fromtimestamp(0, UTC)
 
@@ -51,11 +52,13 @@ class Fence(Successor):
         continuation of another run.
         """
         return (
-            self.unsettled == [] and not self.goes_on and self.phase not in (Phase.HELD, Phase.ROLLING_BACK)
+            self.unsettled == []
+            and not self.continues_earlier_run
+            and self.phase not in (Phase.HELD, Phase.ROLLING_BACK)
         )
 
     @property
-    def goes_on(self) -> bool:
+    def continues_earlier_run(self) -> bool:
         """Whether this run continues an earlier run: it was reset, or it has taken over a record."""
         return self.run_id != self.first_run_id or bool(self.previous_run_ids)
 

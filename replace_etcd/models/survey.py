@@ -8,9 +8,9 @@ from pydantic import Field
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.plan import IfSet
 from replace_etcd.models.request import Namespace, NodeName
 from replace_etcd.models.steps import StepResult
+from replace_etcd.models.target import IfSet
 
 WORKFLOW_TYPE = "SurveyEtcd"
 ID_PREFIX = "survey-etcd."

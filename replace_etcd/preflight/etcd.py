@@ -10,12 +10,12 @@ from replace_etcd.diagnosis.remedies import REMEDIES
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST, MemberStatus
-from replace_etcd.etcd.health import ClusterHealth, having_asked_and_hashed
+from replace_etcd.etcd.health import ClusterHealth, prefetch_with_hashes
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS, Survivors, container_runs
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.preflight.credentials.certificates import check_certificates
-from replace_etcd.preflight.credentials.etcd_access import enough_answer, refuse_without_leader
+from replace_etcd.preflight.credentials.etcd_access import refuse_without_leader, require_majority
 from replace_etcd.preflight.members.cause import check_cause, refuse_if_no_member_is_the_cause
 from replace_etcd.preflight.members.examination import Examination, WaitLimits, examine
 from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
@@ -63,7 +63,7 @@ async def check_etcd(state: PreflightState) -> None:
     state.statuses = largest_group_with_leader(found.health.statuses)
     if (
         _refuse_locked_database(state, found)
-        or not await enough_answer(state, found.health)
+        or not await require_majority(state, found.health)
         or not await _list_members(state)
     ):
         return
@@ -108,7 +108,7 @@ async def _list_members(state: PreflightState) -> bool:
     voting = _voter_pods(state)
     questions = {pod: [MEMBER_LIST] for pod in voting}
     questions[voting[0]] += [ALARM_LIST, USER_LIST]
-    etcd = state.etcd = await having_asked_and_hashed(Survivors(state.tools), state, questions)
+    etcd = state.etcd = await prefetch_with_hashes(Survivors(state.tools), state, questions)
     try:
         lists = await gather(*(etcd.members_by(state, pod) for pod in voting))
     except CommandFailed:

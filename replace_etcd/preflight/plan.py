@@ -4,13 +4,14 @@ import time
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
-from replace_etcd.models.plan import Check, Plan, ReplacementTarget, Verdict
+from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.request import DrainMode
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.preflight.actions import actions_of
-from replace_etcd.preflight.credentials.certificates import needed_for
+from replace_etcd.preflight.credentials.certificates import required_validity
 from replace_etcd.preflight.etcd import check_etcd, check_survivors
 from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.objects import check_objects
@@ -73,7 +74,9 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         certificates_secret=state.certificates_secret,
         certificate_volumes=state.certificate_volumes,
         unread_certificates=state.unread_certificates,
-        certificates_needed_for=needed_for(state.request) if state.unread_certificates else timedelta(0),
+        certificates_needed_for=required_validity(state.request)
+        if state.unread_certificates
+        else timedelta(0),
         client_secret=state.client_secret,
         client_password_key=state.client_password_key,
         client_endpoint=state.client_endpoint,

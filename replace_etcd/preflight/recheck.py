@@ -17,12 +17,13 @@ from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth, read_hea
 from replace_etcd.etcd.quorum import tolerance_while_replacing
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import must_be_cordoned, must_be_unscheduled
-from replace_etcd.kubernetes.edits.headless_service import must_name_all_pods
+from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
 from replace_etcd.kubernetes.shapes.pod_template import uses_claim
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck_new_pod import NewPodObjects, recheck_new_pod
 from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
 from replace_etcd.runtime.gather import gather
@@ -138,7 +139,7 @@ class _ObjectRecheck:
     async def check(self) -> None:
         """Check all objects concurrently; if all match the plan, check that the new pod can still start."""
         parts = (
-            *(must_be_edited(self._tools, self._target), must_name_all_pods(self._tools, self._target)),
+            *(must_be_edited(self._tools, self._target), must_publish_all_pods(self._tools, self._target)),
             *(must_keep_quorum(self._tools, self._target), self._no_stop()),
             *(self._claim(), self._node(), self._pods()),
         )

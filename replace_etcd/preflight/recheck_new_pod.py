@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
 from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 

@@ -21,19 +21,12 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import (
-    Check,
-    DrainedPod,
-    EtcdctlAccess,
-    FlagPlace,
-    Member,
-    Resume,
-    Survivor,
-    Verdict,
-)
+from replace_etcd.models.plan import Check, DrainedPod, Member, Resume, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
+from replace_etcd.models.target import EtcdctlAccess, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox

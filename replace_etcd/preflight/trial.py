@@ -22,12 +22,12 @@ from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, content
 from replace_etcd.kubernetes.pods.wipe import TOOLS, old_data_on_volume
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.node import check_node
 from replace_etcd.preflight.plan import run_checks, target_of
 from replace_etcd.preflight.pods.admission import admit_pods
 from replace_etcd.preflight.pods.utility_image import NAME as IMAGE
-from replace_etcd.preflight.pods.utility_image import look_for_image
+from replace_etcd.preflight.pods.utility_image import check_image_on_node
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.storage.volume import (
     ANOTHER_IMAGE,
@@ -58,7 +58,7 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
     if has_node and not request.dry_run and (request.require_approval or tries_image):
         await _try_in_pod(state, target)
     else:
-        look_for_image(state, target)
+        check_image_on_node(state, target)
     if request.dry_run and (contents := await _contents_in_failed_container(state)):
         state.findings.checks.append(check_files(target, contents))
         # A separate log directory was not measured: the container's paths differ from the target's.

@@ -5,9 +5,9 @@ from typing import Any
 
 from replace_etcd.cluster import Object
 from replace_etcd.models.phase import further
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import StepInput
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.toolbox import Toolbox
 

@@ -13,9 +13,9 @@ from temporalio import activity
 from replace_etcd.cluster import EVENT, Object
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"

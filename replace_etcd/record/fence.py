@@ -226,7 +226,7 @@ class Attempt:
             raise RecordGone(GONE.format(namespace=namespace, name=name))
         return config_map, Record.from_data(config_map["data"])
 
-    async def look(self) -> Record | None:
+    async def peek(self) -> Record | None:
         """Read the record without taking it; None if missing, `LockLost` if another workflow or a person has it."""
         try:
             _, record = await self.read()

@@ -13,7 +13,7 @@ from replace_etcd.step import report_progress
 def must_know_earlier_changes(input: StepInput) -> None:
     """Raise `EarlierChangesUnknown` if a rollback would undo only this run's changes, and miss an earlier run's."""
     fence = input.fence
-    if fence.phase is Phase.ROLLING_BACK and fence.goes_on and not fence.restores_all_changes:
+    if fence.phase is Phase.ROLLING_BACK and fence.continues_earlier_run and not fence.restores_all_changes:
         raise EarlierChangesUnknown("an earlier run may have made changes that this run does not know of")
 
 

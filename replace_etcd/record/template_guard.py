@@ -13,18 +13,14 @@ from typing import cast
 
 from replace_etcd.cluster import STATEFUL_SET, Object, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
-from replace_etcd.kubernetes.edits.flag_copy import keep_copy
-from replace_etcd.kubernetes.edits.headless_service import name_all_pods
+from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.patches import guarded_patch
-from replace_etcd.kubernetes.edits.stateful_set import (
-    ON_DELETE,
-    flag_of,
-    stateful_set_name,
-    strategy_meanwhile,
-)
+from replace_etcd.kubernetes.edits.stateful_set import flag_of, stateful_set_name, strategy_during_replacement
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -84,13 +80,14 @@ async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, fl
     guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, target, flag))]
     if flag and (service := target.service_to_widen):
         keep = _restore_periodically(
-            f"Service {service} does not name the new member", partial(name_all_pods, tools, attempt, target)
+            f"Service {service} does not name the new member",
+            partial(publish_all_pods, tools, attempt, target),
         )
         guards.append(asyncio.create_task(keep))
     if needs_copy(target):  # the new member uses the copy until the replacement restarts its pod
         keep = _restore_periodically(
             f"ConfigMap {target.flag.existing} could not be restored",
-            partial(keep_copy, tools, attempt, target),
+            partial(ensure_flag_copy, tools, attempt, target),
         )
         guards.append(asyncio.create_task(keep))
     try:
@@ -179,9 +176,9 @@ def _restoring_patch(found: Object | None, target: ReplacementTarget, flag: bool
     if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         return []
     operations: Patch = []
-    if found["spec"]["updateStrategy"] != strategy_meanwhile(target):
+    if found["spec"]["updateStrategy"] != strategy_during_replacement(target):
         operations.append(
-            {"op": "replace", "path": "/spec/updateStrategy", "value": strategy_meanwhile(target)}
+            {"op": "replace", "path": "/spec/updateStrategy", "value": strategy_during_replacement(target)}
         )
     if flag and flag_of(found, target) == target.flag.original != target.flag.existing:
         operations.append({"op": "replace", "path": target.flag.path, "value": target.flag.existing})

@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     access_in_utility_pod,
     utility_pod_name,
 )
-from replace_etcd.models.plan import Survivor
 from replace_etcd.models.steps import SnapshotInput
+from replace_etcd.models.target import Survivor
 from replace_etcd.snapshot.file import SnapshotStatus, free_bytes, parse_snapshot_status
 from replace_etcd.toolbox import Toolbox
 

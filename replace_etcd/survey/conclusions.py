@@ -119,7 +119,7 @@ def _count(members: Iterable[SurveyedMember], health: Health) -> int:
     return sum(member.health is health for member in members)
 
 
-def is_asked_for(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
+def matches_filters(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
     """Whether the etcd cluster matches the `failed` and `node` filters of the request."""
     if not request.failed and request.node is None:
         return True
@@ -127,14 +127,14 @@ def is_asked_for(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
     return any(request.node in (None, each.node) for each in members)
 
 
-def by_danger(etcd: SurveyedEtcd) -> tuple[bool, int, str, str]:
+def urgency_key(etcd: SurveyedEtcd) -> tuple[bool, int, str, str]:
     """Return the sort key: clusters with a failed member first, ordered by how many more failures they tolerate."""
     voters = len(etcd.members)
     spare = tolerance(voters, voters - len(etcd.not_healthy))
     return etcd.replacement is Replacement.NOT_NEEDED, spare, etcd.namespace, etcd.name
 
 
-def cut(etcds: list[SurveyedEtcd], most_bytes: int = MOST_BYTES) -> list[SurveyedEtcd]:
+def truncate_to_payload(etcds: list[SurveyedEtcd], most_bytes: int = MOST_BYTES) -> list[SurveyedEtcd]:
     """Return as many of the first etcd clusters as fit into one Temporal payload."""
     size = 0
     for number, etcd in enumerate(etcds):

@@ -23,8 +23,8 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.plan import EtcdctlAccess
 from replace_etcd.models.survey import Health, SurveyedEtcd, SurveyedMember
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.credentials.etcd_access import NO_ENV, ReachedBy, other_accesses
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings

@@ -17,7 +17,7 @@ def prefix_of(prefix: str, admin_cluster: str) -> str:
     return f"{prefix}{admin_cluster}." if admin_cluster else prefix
 
 
-def is_of_another(admin_cluster: str, workflow_id: str, user_cluster: str | None) -> bool:
+def belongs_to_another_admin_cluster(admin_cluster: str, workflow_id: str, user_cluster: str | None) -> bool:
     """Whether the workflow id belongs to a replacement or plan in another admin cluster; false for a free-form id."""
     if not workflow_id.startswith((REPLACEMENT_PREFIX, PLAN_PREFIX)):
         return False

@@ -16,7 +16,7 @@ from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.runs import Chain, UntoldEnd
+from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 
 TIMEOUT = timedelta(seconds=10)
 TERMINATED_OR_TIMED_OUT = (
@@ -68,20 +68,20 @@ class TemporalRuns:
             return None
         return described.run_id == run_id
 
-    async def untold_end(self, workflow_id: str, run_id: str) -> UntoldEnd | None:
+    async def unrecorded_end(self, workflow_id: str, run_id: str) -> UnrecordedEnd | None:
         """The end of a run in our namespace that was terminated, timed out, or had an invalid input."""
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
         try:
             status = await _status(handle)
             if status in TERMINATED_OR_TIMED_OUT:
-                return UntoldEnd(Outcome.INTERRUPTED, "ended from outside; it left no record")
+                return UnrecordedEnd(Outcome.INTERRUPTED, "ended from outside; it left no record")
             if status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_FAILED:
                 await handle.result(rpc_timeout=TIMEOUT)
         except RPCError:
             return None
         except WorkflowFailureError as failure:
             if isinstance(failure.cause, ApplicationError) and failure.cause.type == "InvalidInput":
-                return UntoldEnd(Outcome.REFUSED, f"invalid input: {failure.cause.message}")
+                return UnrecordedEnd(Outcome.REFUSED, f"invalid input: {failure.cause.message}")
         return None
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:

@@ -9,9 +9,10 @@ from replace_etcd.models.advice_text import is_command, lines_of, printable, way
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
-from replace_etcd.models.plan import Check, Plan, ReplacementTarget, Verdict
+from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step, one_line
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.temporal.answer_commands import ANSWERS, command, temporal_command
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}

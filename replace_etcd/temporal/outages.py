@@ -2,7 +2,7 @@
 
 from temporalio.service import RPCStatusCode
 
-PASSING = (
+TRANSIENT_STATUSES = (
     RPCStatusCode.CANCELLED,  # the SDK's own time limit
     RPCStatusCode.DEADLINE_EXCEEDED,
     RPCStatusCode.RESOURCE_EXHAUSTED,

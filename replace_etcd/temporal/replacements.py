@@ -72,7 +72,7 @@ class Ending:
 
 
 @dataclass(frozen=True)
-class Attempt:
+class AttemptStatus:
     """The running step's attempt: its number, the previous attempt's error, and the last heartbeat's text and time."""
 
     number: int
@@ -81,7 +81,7 @@ class Attempt:
     heard_at: datetime | None = None
 
 
-class AlreadyRuns(Exception):
+class ReplacementAlreadyRunning(Exception):
     """A replacement with this `run_id` is already running in the user cluster, possibly for another etcd cluster."""
 
     def __init__(self, workflow_id: str, run_id: str | None, replica: str = "") -> None:
@@ -91,7 +91,7 @@ class AlreadyRuns(Exception):
         self.run_id = run_id
 
 
-class NotTaken(Exception):
+class AnswerRejected(Exception):
     """The replacement rejected an answer, or has already ended; the message says why."""
 
 
@@ -141,7 +141,7 @@ async def start(
 ) -> Handle:
     """Start a replacement or a plan.
 
-    Raises `AlreadyRuns` if a replacement is running for this user cluster.
+    Raises `ReplacementAlreadyRunning` if a replacement is running for this user cluster.
     """
     wanted = wanted_id or workflow_id(request)
     try:
@@ -157,7 +157,7 @@ async def start(
             memo=memo,
         )
     except WorkflowAlreadyStartedError as error:
-        raise AlreadyRuns(wanted, error.run_id, await _replica_of(client, wanted)) from None
+        raise ReplacementAlreadyRunning(wanted, error.run_id, await _replica_of(client, wanted)) from None
     return handle(client, wanted, started.first_execution_run_id)
 
 
@@ -233,7 +233,7 @@ async def requested_by(client: Client, run: WorkflowExecution) -> str:
     return ""
 
 
-async def progress_and_attempt(run: Handle) -> tuple[Progress | None, Attempt | None]:
+async def progress_and_attempt(run: Handle) -> tuple[Progress | None, AttemptStatus | None]:
     """The progress of a run with the attempt of its current step.
 
     The progress is queried first: if a worker has died, the query takes seconds, during which another worker may begin
@@ -243,7 +243,7 @@ async def progress_and_attempt(run: Handle) -> tuple[Progress | None, Attempt | 
     return answered, await attempt(await run.describe(), answered)
 
 
-async def attempt(described: WorkflowExecutionDescription, progress: Progress | None) -> Attempt | None:
+async def attempt(described: WorkflowExecutionDescription, progress: Progress | None) -> AttemptStatus | None:
     """The attempt of the current step, if one is running."""
     for pending in described.raw_description.pending_activities:
         if progress is not None and pending.activity_type.name == progress.current:
@@ -253,7 +253,7 @@ async def attempt(described: WorkflowExecutionDescription, progress: Progress | 
             text = await _heartbeat_text(described, pending.heartbeat_details) if has_begun else NOT_BEGUN
             if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
                 text = NEXT_ATTEMPT
-            return Attempt(
+            return AttemptStatus(
                 max(1, pending.attempt),
                 await _failure_text(described, pending.last_failure),
                 "" if text == progress.current else text,  # by default a heartbeat has the name of the step
@@ -284,7 +284,7 @@ async def _failure_text(described: WorkflowExecutionDescription, failure: Failur
 async def answer(run: Handle, update: str, argument: Input, *, within: timedelta) -> None:
     """Send an update (`approve`, `decline`, `resolve`, `abort`, `confirm_node_down`).
 
-    Raises `NotTaken` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker
+    Raises `AnswerRejected` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker
     accepts the update in time; a worker may still accept it later.
     """
     seconds = within.total_seconds()
@@ -293,7 +293,7 @@ async def answer(run: Handle, update: str, argument: Input, *, within: timedelta
         async with asyncio.timeout(seconds):
             await run.execute_update(update, argument)
     except WorkflowUpdateFailedError as error:
-        raise NotTaken(str(error.cause)) from None
+        raise AnswerRejected(str(error.cause)) from None
     except WorkflowUpdateRPCTimeoutOrCancelledError as error:
         if (task := asyncio.current_task()) and task.cancelling():  # by our caller, not by the time limit
             raise asyncio.CancelledError from error
@@ -301,7 +301,7 @@ async def answer(run: Handle, update: str, argument: Input, *, within: timedelta
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
-        raise NotTaken(f"{run.id} is not running: {error.message}") from None
+        raise AnswerRejected(f"{run.id} is not running: {error.message}") from None
 
 
 async def ending(run: Handle) -> Ending:

@@ -22,7 +22,7 @@ class Chain(StrEnum):
 
 
 @dataclass(frozen=True)
-class UntoldEnd:
+class UnrecordedEnd:
     """The end of a run that could not record it itself."""
 
     outcome: Outcome
@@ -41,7 +41,7 @@ class ReplacementRuns(Protocol):
     async def is_newest(self, workflow_id: str, run_id: str) -> bool | None:
         """Whether a run is the newest of its workflow id, which a reset changes; None if that is unknown."""
 
-    async def untold_end(self, workflow_id: str, run_id: str) -> UntoldEnd | None:
+    async def unrecorded_end(self, workflow_id: str, run_id: str) -> UnrecordedEnd | None:
         """The end of a run that did not record it; None if it did, if it is running, or if that is unknown."""
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:

@@ -30,7 +30,7 @@ from replace_etcd.temporal.cluster_identity import REFUSED, identify
 from replace_etcd.temporal.described_runs import TemporalRuns
 from replace_etcd.temporal.encryption import LARGEST_OVERHEAD, Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
-from replace_etcd.temporal.outages import PASSING
+from replace_etcd.temporal.outages import TRANSIENT_STATUSES
 from replace_etcd.temporal.text_limits import TextLimits
 
 __all__ = [
@@ -163,7 +163,7 @@ async def ensure_schedule(
     except RPCError as error:
         if not every and error.status is RPCStatusCode.NOT_FOUND:
             return None
-        if error.status in PASSING:
+        if error.status in TRANSIENT_STATUSES:
             raise
         return f"cannot write the Schedule {name}: {error.message}; grant this identity the right to write it"
     return None

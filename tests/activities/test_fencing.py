@@ -56,7 +56,7 @@ async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(harness: 
     early, later = harness.input(StepInput), harness.input(UncordonInput)
     node = NodeActivities(harness.tools)
     await harness.run(node.uncordon_node, later)
-    with pytest.raises(LockLost, match="is late"):
+    with pytest.raises(LockLost, match="stale attempt"):
         await harness.run(node.cordon_node, early)
     assert not await is_cordoned(harness)
 
@@ -313,7 +313,7 @@ async def test_a_run_that_was_reset_is_late_however_new_its_order_is(harness: Ac
     await harness.claim()
     await write(harness, run_id="the-reset", updated_at=now() - timedelta(seconds=60))
     harness.runs.newest[harness.run_id] = False
-    with pytest.raises(LockLost, match="is late"):
+    with pytest.raises(LockLost, match="stale attempt"):
         await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
 
 
@@ -322,7 +322,7 @@ async def test_an_older_attempt_does_not_take_the_record_from_a_newer_one(harnes
     input = harness.input(StepInput)
     newer = {"attempt": "the-newer", "attempt_number": 2, "generation": input.fence.generation}
     await write(harness, until=now() - timedelta(seconds=1), **newer)
-    with pytest.raises(LockLost, match="is late"):
+    with pytest.raises(LockLost, match="stale attempt"):
         await harness.run(NodeActivities(harness.tools).cordon_node, input)
 
 
@@ -465,7 +465,7 @@ async def test_a_reset_puts_nothing_back_before_it_knows_all_that_was_begun(
         await harness.claim()
         before = await read(harness)
     input = the_reset(harness, restores_all_changes=False)
-    with pytest.raises(EarlierChangesUnknown, match="may have changed more than this one knows"):
+    with pytest.raises(EarlierChangesUnknown, match="may have made changes that this run does not know of"):
         await harness.run(NodeActivities(harness.tools).uncordon_node, input)
     with pytest.raises(EarlierChangesUnknown):
         await harness.run(RecordActivities(harness.tools).delete_replacement_record, input)
@@ -795,7 +795,7 @@ async def test_a_member_that_somebody_else_has_removed_leaves_no_way_back(
     monkeypatch.setattr(activities._survivors, "alarms", nobody)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     removed = await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
-    assert removed.note == "no survivor lists it"
+    assert removed.note == "no survivor lists the member"
     assert (await read(harness))[1].furthest is Phase.REMOVING
 
 

@@ -13,8 +13,8 @@ from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import FlagPlace
 from replace_etcd.models.steps import StepInput
 from replace_etcd.record import template_guard
 from replace_etcd.record.by_hand.completion import Completion
@@ -143,7 +143,7 @@ async def test_an_object_with_the_name_of_the_copy_that_is_not_ours_is_left_alon
     harness = by_config_map
     other = {"metadata": {"name": COPY}, "data": {"a": "b"}}
     await harness.cluster.create(CONFIG_MAP, other, harness.target.user_cluster)
-    with pytest.raises(PreconditionFailed, match="is no copy of etcd-options"):
+    with pytest.raises(PreconditionFailed, match="is not a copy of etcd-options"):
         await harness.run(
             StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput)
         )

@@ -391,4 +391,4 @@ class TestStuck:
 
     async def test_without_a_backup_there_is_nothing_to_make(self, interrupted: ActivityHarness) -> None:
         await write(interrupted, backup=None)
-        assert await Janitor(interrupted).protect() == "the record has no backup of a budget"
+        assert await Janitor(interrupted).protect() == "the record has no backup of a PodDisruptionBudget"

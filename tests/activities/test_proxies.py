@@ -150,7 +150,7 @@ async def test_a_proxy_that_refuses_the_connection_is_named_with_its_words() -> 
                 f"the proxy http://{proxy.host}:{proxy.port} refuses the connection with 403 Port 6443"
                 in said
             )
-            assert "let it pass CONNECT" in said
+            assert "allow CONNECT" in said
 
 
 async def test_a_server_and_a_proxy_that_do_not_answer_are_told_apart() -> None:

@@ -18,7 +18,7 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.credentials.etcd_access import enough_answer
+from replace_etcd.preflight.credentials.etcd_access import require_majority
 from replace_etcd.preflight.credentials.rights import Right
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
@@ -46,7 +46,7 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
     state = PreflightState(tools, ReplacementRequest(user_cluster=scratch.namespace), Findings())
     state.container, state.stateful_set, state.pods = "main", {"spec": {"replicas": 1}}, {POD: pod}
-    assert not await enough_answer(state, await read_statuses(Survivors(tools), state, state.pods))
+    assert not await require_majority(state, await read_statuses(Survivors(tools), state, state.pods))
     (check,) = state.findings.checks
     assert (check.name, "quorum" in check.evidence) == ("access to etcd", False)
     return check
@@ -57,7 +57,7 @@ async def test_a_right_is_missing(worker: AdminCluster, scratch: ScratchNamespac
     check = await access(worker, scratch, node)
     said = f'pods "{POD}" is forbidden: User "{scratch.namespace}" cannot get resource "pods/exec"'
     assert said in check.evidence
-    assert check.way_out.startswith("grant get and create of pods/exec")
+    assert check.way_out.startswith("grant get and create on pods/exec")
 
 
 async def without_websockets(request: web.BaseRequest, server: Access) -> web.Response:

@@ -7,7 +7,8 @@ from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.variables import Variables, variables_of
-from replace_etcd.models.plan import Check, FlagPlace, Verdict
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.rights import (
     check_rights,
@@ -72,7 +73,7 @@ async def test_each_right_that_is_missing_is_named_and_no_other(
 
     await grant(scratch, left_out)
     check = await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK)
-    assert check.evidence == f"all {len(wanted)} are granted"
+    assert check.evidence == f"all {len(wanted)} permissions are granted"
 
     await grant(
         scratch,

@@ -10,7 +10,7 @@ from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
 from replace_etcd.cluster import POD, SERVICE, STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden, LockLost, PreconditionFailed
-from replace_etcd.kubernetes.edits.headless_service import must_name_all_pods
+from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, must_be_edited
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.phase import Phase
@@ -65,11 +65,11 @@ async def test_the_service_names_new_pods_until_the_strategy_is_back(
 
     for restore in (activities.restore_update_strategy, activities.restore_flag_and_strategy):
         with pytest.raises(PreconditionFailed, match="somebody reverted Service peers"):
-            await must_name_all_pods(harness.tools, harness.target)
+            await must_publish_all_pods(harness.tools, harness.target)
         for _ in range(2):
             await harness.run(activities.join_existing_on_delete, harness.input(StepInput))
             assert (await service())["spec"]["publishNotReadyAddresses"] is True
-        await must_name_all_pods(harness.tools, harness.target)
+        await must_publish_all_pods(harness.tools, harness.target)
         await harness.run(activities.restore_initial_cluster_state, harness.input(StepInput))
         for _ in range(2):
             await harness.run(restore, harness.input(StepInput))
@@ -225,7 +225,7 @@ async def test_a_successor_that_would_carry_the_flag_of_somebody_else_is_not_wai
     done = await harness.run(
         restart.replace_pod_with_wrong_flag, harness.input(StepInput, Phase.ROLLING_BACK)
     )
-    assert "its successor would carry --initial-cluster-state=other" in done.left[0]
+    assert "the new pod would have --initial-cluster-state=other" in done.left[0]
 
 
 async def test_no_pod_is_waited_for_that_cannot_be_made(

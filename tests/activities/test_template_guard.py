@@ -13,10 +13,11 @@ from activities.stateful_set import StatefulSetActivities
 from activities.template_guard import GuardActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import RecordGone
-from replace_etcd.kubernetes.edits.headless_service import names_all_pods
-from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, flag_of
+from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
+from replace_etcd.kubernetes.edits.stateful_set import flag_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record import template_guard
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
@@ -127,7 +128,7 @@ async def test_a_service_that_somebody_reverts_names_all_pods_again(
             SERVICE,
             "guarded",
             namespace,
-            lambda found: found is not None and names_all_pods(found),
+            lambda found: found is not None and publishes_all_pods(found),
             seconds=30,
         )
 

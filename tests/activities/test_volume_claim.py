@@ -7,8 +7,9 @@ from replace_etcd.cluster import CLAIM, POD, VOLUME
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, ReplacementTarget
+from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import LeftInPlace, StepInput
+from replace_etcd.models.target import ReplacementTarget
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 

@@ -14,11 +14,11 @@ from lab.client import LabClient
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.etcdctl import parse_alarms
-from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput
+from replace_etcd.models.variants import ON_DELETE
 from tests.support.backends.lab import newer_etcd
 from tests.support.faults.proxy import Held, Passage, Rule, answers, on
 from tests.support.janitor import restore
@@ -165,7 +165,7 @@ async def test_a_member_that_recovers_after_a_removal_that_was_lost_gets_everyth
         restarted = (await pod_uids(product))[FAILED] != served
         if node == "schedulable":
             assert restarted
-            assert back.reason.endswith("everything is back")
+            assert back.reason.endswith("everything is restored")
             await nothing_left(product)
         report = await product.judgement()
     assert stall.commands > 0
@@ -180,7 +180,7 @@ async def test_a_member_that_recovers_after_a_removal_that_was_lost_gets_everyth
         left = "; ".join(back.left)
         assert left.startswith("kube-etcd-1 runs with --initial-cluster-state=existing and is not restarted")
         assert left.endswith("updateStrategy stays OnDelete, because a rollout would restart kube-etcd-1")
-        assert back.reason.endswith(f"everything is back, but: {left}")
+        assert back.reason.endswith(f"everything is restored, but: {left}")
 
 
 async def _all_serve(product: ProductHarness) -> bool:

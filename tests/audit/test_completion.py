@@ -17,18 +17,18 @@ from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
-from replace_etcd.temporal.runs import UntoldEnd
+from replace_etcd.temporal.runs import UnrecordedEnd
 from replace_etcd.toolbox import Toolbox
-from tests.support.activity_bench import IDENTITY, SETTINGS, ScriptedRuns
+from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.audit_store import Run
 
-TERMINATED = UntoldEnd(Outcome.INTERRUPTED, "ended from outside")
+TERMINATED = UnrecordedEnd(Outcome.INTERRUPTED, "ended from outside")
 
 
 def tools_of(audit: AuditLog | None, *terminated: str) -> Toolbox:
     runs = ScriptedRuns()
     runs.ends = dict.fromkeys(terminated, TERMINATED)
-    runs.ends["not accepted"] = UntoldEnd(Outcome.REFUSED, "no worker takes its input: replica: unknown")
+    runs.ends["not accepted"] = UnrecordedEnd(Outcome.REFUSED, "no worker takes its input: replica: unknown")
     runs.restored = {"restored"}
     return Toolbox(None, SETTINGS, IDENTITY, runs, audit)  # type: ignore[arg-type]
 

@@ -11,7 +11,7 @@ import pytest
 from replace_etcd.audit.history_import import InvalidHistory, events_of
 from replace_etcd.audit.page import list_page, member_rows, replacement_page
 from replace_etcd.audit.timeline import LEFT, lasted, timeline_of, windows
-from replace_etcd.audit.views import Page, ReplacementDetails, story_of
+from replace_etcd.audit.views import Page, ReplacementDetails, details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Outcome
@@ -22,7 +22,7 @@ EVIL = "<script>alert(1)</script>"
 
 
 def imported(name: str) -> ReplacementDetails:
-    return story_of(events_of(exported_histories()[name]))
+    return details_of(events_of(exported_histories()[name]))
 
 
 def test_page_is_self_contained_and_has_no_scripts() -> None:
@@ -48,7 +48,7 @@ def test_user_input_is_escaped() -> None:
         run.event(EventKind.REJECTED, by=EVIL, update=EVIL, why=EVIL),
         run.event(EventKind.FINISHED, Outcome.ROLLED_BACK, reason=EVIL),
     ]
-    details = story_of(events)
+    details = details_of(events)
     for page in (replacement_page(details), list_page(Page(items=[details.replacement]))):
         assert "<script" not in page
         assert "&lt;script&gt;" in page
@@ -112,7 +112,7 @@ def test_windows_cover_the_periods_without_budget_and_fault_tolerance() -> None:
     events += [
         run.step(name) for name in ("delete_pod_disruption_budget", "evict_failed_pod", "protect_survivors")
     ]
-    details = story_of(events)
+    details = details_of(events)
     budget, tolerance = windows(details, events[-1].at)
     assert (budget.end - budget.begin, budget.is_open) == (timedelta(seconds=3), False)
     assert (tolerance.end - tolerance.begin, tolerance.is_open) == (timedelta(seconds=3), True)
@@ -122,7 +122,7 @@ def test_wait_is_ended_by_an_answer_and_not_by_an_alert() -> None:
     run = Run()
     events = [run.event(EventKind.STARTED, request={}), run.event(EventKind.ASKED, choices=["approve"])]
     events += [run.event(EventKind.ALERT), run.event(EventKind.REJECTED), run.event(EventKind.APPROVED)]
-    (wait,) = windows(story_of(events), events[-1].at)
+    (wait,) = windows(details_of(events), events[-1].at)
     assert (wait.end - wait.begin, wait.is_open) == (timedelta(seconds=3), False)
 
 
@@ -131,7 +131,7 @@ def test_long_wait_does_not_compress_the_bars_of_the_steps() -> None:
     events = [run.event(EventKind.STARTED, request={}), run.step("preflight")]
     run.began += timedelta(hours=20)
     events += [run.step(name) for name in ("cordon_node", "drain_node")]
-    timeline = timeline_of(story_of(events))
+    timeline = timeline_of(details_of(events))
     assert timeline is not None
     assert min(bar.width for bar in timeline.bars) > 50
     assert "20.0 h" in {tick.label for tick in timeline.ticks if tick.gap}
@@ -161,5 +161,5 @@ def test_durations_are_formatted_in_a_suitable_unit(seconds: float, words: str) 
 
 def test_page_says_that_no_end_is_recorded() -> None:
     run = Run(began=datetime(2026, 1, 1, tzinfo=UTC))
-    page = replacement_page(story_of([run.event(EventKind.STARTED, request={}), run.step("preflight")]))
+    page = replacement_page(details_of([run.event(EventKind.STARTED, request={}), run.step("preflight")]))
     assert "no end recorded" in page

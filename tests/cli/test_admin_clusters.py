@@ -17,8 +17,8 @@ from replace_etcd.models.janitor import WORKFLOW_TYPE, Restored, RestoreResult
 from replace_etcd.models.phase import Phase
 from tests.support.faults import user_cluster as user_cluster_model
 from tests.support.holds import asked, waiting
+from tests.support.product import WITHIN, ProductHarness, product_on_model
 from tests.support.script import Script
-from tests.support.system import WITHIN, System, running_system
 from tests.support.terminal import Terminal, working
 
 LOST = "user-cluster-1"
@@ -56,20 +56,22 @@ async def test_user_clusters_of_the_same_name_in_two_admin_clusters_are_distinct
 
 
 @asynccontextmanager
-async def admin_cluster(name: str, temporal: TemporalServer, directory: Path) -> AsyncIterator[System]:
+async def admin_cluster(
+    name: str, temporal: TemporalServer, directory: Path
+) -> AsyncIterator[ProductHarness]:
     """An admin cluster with its own worker and a user cluster with a failed member; the audit database is shared."""
     (directory / name).mkdir()
-    async with running_system(directory / name, temporal=temporal) as system:
-        system.environment["REPLACE_ETCD_AUDIT"] = f"sqlite:///{directory / 'audit.db'}"
+    async with product_on_model(directory / name, temporal=temporal) as product:
+        product.environment["REPLACE_ETCD_AUDIT"] = f"sqlite:///{directory / 'audit.db'}"
         settings = {"REPLACE_ETCD_ADMIN_CLUSTER": name, "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
-        async with system.running("worker", sys.executable, "-m", "worker", **settings):
-            system.nodes.add(LOST)
-            await user_cluster_model.make_node(system.kubernetes, user_cluster_model.SHARED_NODE)
-            await user_cluster_model.create(system.kubernetes, LOST, system.certificates, "OrderedReady")
-            await user_cluster_model.until_counted(system.kubernetes, LOST, healthy=3)
-            await system.nodes.destroy(LOST)
-            await user_cluster_model.until_counted(system.kubernetes, LOST, healthy=2)
-            yield system
+        async with product.running("worker", sys.executable, "-m", "worker", **settings):
+            product.backend.nodes.add(LOST)
+            await user_cluster_model.make_node(product.kube, user_cluster_model.SHARED_NODE)
+            await user_cluster_model.create(product.kube, LOST, product.backend.certificates, "OrderedReady")
+            await user_cluster_model.until_counted(product.kube, LOST, healthy=3)
+            await product.backend.nodes.destroy(LOST)
+            await user_cluster_model.until_counted(product.kube, LOST, healthy=2)
+            yield product
 
 
 @pytest.mark.needs("minutes")
@@ -82,7 +84,7 @@ async def test_fleet_operations_do_not_touch_the_other_admin_cluster(tmp_path: P
     ):
 
         async def command(*words: str, code: int = 0) -> str:
-            ended, out, errors = await berlin.run(*words)
+            ended, out, errors = await berlin.run_cli(*words)
             assert ended == code, f"{words}: {ended} {out} {errors}"
             return str(out)
 
@@ -107,7 +109,7 @@ async def test_fleet_operations_do_not_touch_the_other_admin_cluster(tmp_path: P
         await command("watch", all_failed)
         assert (await failed("berlin"), await failed("paris")) == ([], [LOST])
 
-        paris.nodes.clusters[LOST].never_rejoins = True
+        paris.backend.nodes.clusters[LOST].never_rejoins = True
         request = json.dumps({"user_cluster": LOST, "limits": {"rejoin": "PT3S"}})
         await command("start", "--input", request, "--admin-cluster", "paris")
         run = berlin.client.get_workflow_handle(f"replace-etcd.paris.{LOST}")

@@ -16,9 +16,9 @@ from replace_etcd.cli import app
 from replace_etcd.cli.options import OutcomeName
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
+from tests.audit.histories import write_history
 from tests.support.audit_store import Run
 
-HISTORY = Path(__file__).parents[1] / "audit" / "histories" / "replaced_after_approval.json"
 Audit = Callable[..., Result]
 
 
@@ -129,7 +129,7 @@ def test_verify_reports_a_changed_event_and_exits_1(audit: Audit, url: str) -> N
 
 def test_import_is_idempotent_and_names_invalid_files(audit: Audit, tmp_path: Path) -> None:
     for number in ("29", "0"):
-        taken = audit("import", str(HISTORY))
+        taken = audit("import", str(write_history("replaced_after_approval", tmp_path)))
         assert (taken.exit_code, f"{number} events of run" in taken.stdout) == (0, True), taken.output
     other = tmp_path / "other.json"
     other.write_text("[]")

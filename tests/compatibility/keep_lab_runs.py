@@ -22,8 +22,7 @@ from tests.compatibility.kept import KEY_FILE, STATE
 from tests.compatibility.record_histories import record, record_closed
 from tests.support.deleted_node import delete_node
 from tests.support.encryption import encrypting
-from tests.support.scene import NAMESPACE, scene_of
-from tests.support.system import until
+from tests.support.product import NAMESPACE, product_in_lab, until
 
 NODE = "node-2"
 OWN = "replace-etcd"
@@ -32,55 +31,55 @@ MARKED = ("statefulsets", "services", "poddisruptionbudgets", "configmaps", "pod
 PRODUCTS = ("kamaji", "bitnami", "kubermatic", "kcp", "karmada", "vcluster")
 
 
-async def start(scene, workflow_type, workflow_id, request):
-    return await scene.client.start_workflow(
+async def start(product, workflow_type, workflow_id, request):
+    return await product.client.start_workflow(
         workflow_type, request, id=workflow_id, task_queue="replace-etcd"
     )
 
 
-async def replace(scene, options):
+async def replace(product, options):
     """Look at a destroyed member with each read-only workflow, then replace the member."""
     _, failed, *_ = facts_of(options).replicas(options.members)
     # Bitnami's image itself replaces a member that ends with an error, and the lab finds no log that is elsewhere.
     hangs = options.shape == "bitnami" or "log-elsewhere" in options.shapes
-    await scene.destroy(failed, "hang" if hangs else "corrupt-wal")
+    await product.destroy(failed, "hang" if hangs else "corrupt-wal")
     names = ("DiscoverEtcd", "SurveyEtcd", "DiagnoseWorker")
-    looking = [await start(scene, name, name, {"user_cluster": NAMESPACE}) for name in names]
+    looking = [await start(product, name, name, {"user_cluster": NAMESPACE}) for name in names]
     for run in looking:
         await run.result()
-    return [*looking, await scene.start(requested_by="ann")]
+    return [*looking, await product.start(requested_by="ann")]
 
 
-async def replace_behind_narrow_service(scene, options):
+async def replace_behind_narrow_service(product, options):
     """The headless Service names only Ready pods, so the replacement edits the Service, too."""
-    async with KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin:
+    async with KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin:
         for service in await admin.list("services", NAMESPACE):
             only_ready = {"spec": {"publishNotReadyAddresses": None}}
             await admin.patch("services", service["metadata"]["name"], only_ready, NAMESPACE)
-    return await replace(scene, options)
+    return await replace(product, options)
 
 
-async def move_to_new_volume(scene, _options):
+async def move_to_new_volume(product, _options):
     """`start --new-volume` after the node and its disk were lost."""
-    await scene.lab.power_off(NODE)
-    await delete_node(scene.cluster, NODE)
-    run = await scene.start(new_volume=True, requested_by="ann")
+    await product.lab.power_off(NODE)
+    await delete_node(product.cluster, NODE)
+    run = await product.start(new_volume=True, requested_by="ann")
     await answer(run, "confirm_node_down", {"by": "ann", "reason": "no power"})
     return [run]
 
 
-async def replace_all_of_node(scene, _options):
+async def replace_all_of_node(product, _options):
     """`start --node --new-volume`; the Node is deleted while the plan waits for approval."""
 
     async def is_not_ready():
-        return not (await scene.lab.status()).nodes[NODE]
+        return not (await product.lab.status()).nodes[NODE]
 
-    await scene.lab.power_off(NODE)
+    await product.lab.power_off(NODE)
     await until(is_not_ready)
     request = {"node": NODE, "new_volume": True, "requested_by": "ann"}
-    run = await start(scene, "ReplaceFailedReplicas", f"replace-failed-etcd.{NODE}", request)
+    run = await start(product, "ReplaceFailedReplicas", f"replace-failed-etcd.{NODE}", request)
     await answer(run, "confirm_node_down", {"by": "ann", "reason": "no power"})
-    await delete_node(scene.cluster, NODE)
+    await delete_node(product.cluster, NODE)
     await answer(run, "approve", {"approver": "bob"})
     return [run]
 
@@ -137,17 +136,17 @@ async def run_scenario(name, directory, histories):
         keys.write_text(KEY_FILE)
         settings["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"] = str(keys)
     async with (
-        scene_of(options, directory, **settings) as scene,
-        KubeClient.from_kubeconfig(scene.lab.kubeconfig) as admin,
+        product_in_lab(options, directory, **settings) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
         if keys.exists():
-            scene.client = encrypting(scene.client, keys)
+            product.client = encrypting(product.client, keys)
         following = asyncio.create_task(follow_record(admin, phases))
-        for run in await begin(scene, options):
+        for run in await begin(product, options):
             await run.result()
             # The list of closed workflows lags behind their end.
-            await record(scene.client, run.id, run.result_run_id, histories, f"lab_{name}")
-        await record_closed(scene.client, histories, f"lab_{name}")
+            await record(product.client, run.id, run.result_run_id, histories, f"lab_{name}")
+        await record_closed(product.client, histories, f"lab_{name}")
         following.cancel()
         with suppress(asyncio.CancelledError):
             await following

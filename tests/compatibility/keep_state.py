@@ -13,9 +13,10 @@ import tempfile
 from pathlib import Path
 
 from tests.compatibility.kept import STATE
+from tests.support.backends.model import read_state
 from tests.support.faults import user_cluster
 from tests.support.faults.proxy import Rule, reset
-from tests.support.system import read_state, running_system, until
+from tests.support.product import product_on_model, until
 
 INTERRUPTIONS = {
     "uc-volume-to-leave": ("removing", "PUT .* cleaning"),
@@ -69,12 +70,12 @@ class Interruption:
 class Replacements:
     """Replacements in user clusters that are named after what happens to them."""
 
-    def __init__(self, system):
-        self._system = system
+    def __init__(self, product):
+        self._product = product
 
     async def run(self):
         """Run all of them, one after the other."""
-        await user_cluster.make_node(self._system.kubernetes, user_cluster.SHARED_NODE)
+        await user_cluster.make_node(self._product.kube, user_cluster.SHARED_NODE)
         for namespace, at in INTERRUPTIONS.items():
             await self._interrupt(namespace, Interruption(*at))
         await (await self._hold("uc-held")).terminate("a test")
@@ -84,17 +85,17 @@ class Replacements:
         await self._finish("uc-ended")
 
     async def _command(self, *words, code=0):
-        ended, out, errors = await self._system.run(*words)
+        ended, out, errors = await self._product.run_cli(*words)
         assert ended == code, f"{words}: {ended} {out} {errors}"
 
     async def _interrupt(self, namespace, interruption):
         """The worker loses the admin cluster, and then the run is terminated."""
         await self._create(namespace)
         await self._break_member(namespace)
-        self._system.proxy.rules[namespace] = [Rule(interruption, reset, times=None)]
+        self._product.proxy.rules[namespace] = [Rule(interruption, reset, times=None)]
         if namespace in WITH_NEW_VOLUME:
-            del self._system.nodes.clusters[namespace].disks[user_cluster.FAILED]
-            await user_cluster.let_node_die(self._system.kubernetes, namespace, lost_disk=True)
+            del self._product.backend.nodes.clusters[namespace].disks[user_cluster.FAILED]
+            await user_cluster.let_node_die(self._product.kube, namespace, lost_disk=True)
             run = await self._start(namespace, new_volume=True)
             await confirm_node_down(run)
         else:
@@ -109,7 +110,7 @@ class Replacements:
         """The new member does not join, and the run asks what to do."""
         await self._create(namespace)
         await self._break_member(namespace)
-        self._system.nodes.clusters[namespace].never_rejoins = True
+        self._product.backend.nodes.clusters[namespace].never_rejoins = True
         run = await self._start(namespace, limits={"rejoin": "PT3S"})
         await until(lambda: waits_for(run, "resolve"))
         return run
@@ -127,25 +128,25 @@ class Replacements:
             await until(lambda run=run: has_ended(run))
 
     async def _create(self, namespace):
-        system = self._system
-        system.nodes.add(namespace)
-        await user_cluster.create(system.kubernetes, namespace, system.certificates, "OrderedReady")
-        await user_cluster.until_counted(system.kubernetes, namespace, healthy=3)
+        product = self._product
+        product.backend.nodes.add(namespace)
+        await user_cluster.create(product.kube, namespace, product.backend.certificates, "OrderedReady")
+        await user_cluster.until_counted(product.kube, namespace, healthy=3)
 
     async def _break_member(self, namespace):
-        await self._system.nodes.destroy(namespace)
-        await user_cluster.until_counted(self._system.kubernetes, namespace, healthy=2)
+        await self._product.backend.nodes.destroy(namespace)
+        await user_cluster.until_counted(self._product.kube, namespace, healthy=2)
 
     async def _start(self, namespace, **fields):
         request = {"user_cluster": namespace, "requested_by": "ann", "incident": "INC-77", **fields}
         await self._command("start", "--input", json.dumps(request))
-        return self._system.client.get_workflow_handle(f"replace-etcd.{namespace}")
+        return self._product.client.get_workflow_handle(f"replace-etcd.{namespace}")
 
 
-async def answers_of(system, commands, **environment):
+async def answers_of(product, commands, **environment):
     """What `replace-etcd` prints for programs."""
     runs = await asyncio.gather(
-        *(system.run(*command.split(), "--json", **environment) for command in commands)
+        *(product.run_cli(*command.split(), "--json", **environment) for command in commands)
     )
     assert not any(code for code, _, _ in runs), runs
     return {command: json.loads(out) for command, (_, out, _) in zip(commands, runs, strict=True)}
@@ -179,17 +180,17 @@ async def main(version):
     folder = STATE / version
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as name:
-        async with running_system(Path(name)) as system:
+        async with product_on_model(Path(name)) as product:
             command = (sys.executable, "-m", "worker")
-            async with system.running("worker", *command, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0"):
-                await Replacements(system).run()
+            async with product.running("worker", *command, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0"):
+                await Replacements(product).run()
             files = {
-                "admin_cluster.json": without_leases(read_state(system)).encode(),
-                "audit.db": (system.directory / "audit.db").read_bytes(),
-                "answers.json": json.dumps(await answers_of(system, COMMANDS)).encode(),
+                "admin_cluster.json": without_leases(read_state(product.backend)).encode(),
+                "audit.db": (product.directory / "audit.db").read_bytes(),
+                "answers.json": json.dumps(await answers_of(product, COMMANDS)).encode(),
             }
             for form in ("csv", "jsonl"):
-                _, exported, _ = await system.run("audit", "export", "--format", form)
+                _, exported, _ = await product.run_cli("audit", "export", "--format", form)
                 files[f"export.{form}"] = exported.encode()
     for name, content in files.items():
         (folder / f"{name}.xz").write_bytes(lzma.compress(content))

@@ -22,15 +22,15 @@ from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 
 from tests.compatibility import classes
 from tests.compatibility.kept import SURFACE
-from tests.support.system import running_system, until
+from tests.support.product import product_on_model, until
 
 NOT_KEPT = {"description", "title", "summary", "examples", "example", "operationId", "tags", "info"}
 
 
 async def read(directory):
     """Everything but the imports, by the name of its file."""
-    async with running_system(directory) as system:
-        worker, http, cli = await asyncio.gather(of_the_worker(system), of_the_api(system), of_the_cli())
+    async with product_on_model(directory) as product:
+        worker, http, cli = await asyncio.gather(of_the_worker(product), of_the_api(product), of_the_cli())
     return {"worker": worker, "http": http, "cli": cli, "settings": of_the_settings()}
 
 
@@ -43,13 +43,13 @@ async def of_the_cli():
     return {"replace-etcd": json.loads(out)}
 
 
-async def of_the_api(system):
+async def of_the_api(product):
     """Its OpenAPI description; a token of the release is accepted."""
-    tokens, secret = system.directory / "tokens", "retcd_a-test"
+    tokens, secret = product.directory / "tokens", "retcd_a-test"
     tokens.write_text(f"ann read sha256:{hashlib.sha256(secret.encode()).hexdigest()}\n")
     command = (Path(sys.executable).with_name("replace-etcd"), "api", "--listen", "127.0.0.1:0")
     async with (
-        system.running("api", *command, REPLACE_ETCD_API_TOKENS_FILE=str(tokens)) as api,
+        product.running("api", *command, REPLACE_ETCD_API_TOKENS_FILE=str(tokens)) as api,
         aiohttp.ClientSession(headers={"Authorization": f"Bearer {secret}"}, raise_for_status=True) as http,
     ):
         address = await until(lambda: _address(api))
@@ -63,13 +63,13 @@ async def _address(api):
     return re.search(r"http://127\.0\.0\.1:\d+", api.last_words())
 
 
-async def of_the_worker(system):
+async def of_the_worker(product):
     """What it registers with Temporal, and what it writes there when it starts."""
-    before = await _search_attributes(system.client)
+    before = await _search_attributes(product.client)
     command = (sys.executable, "-m", "tests.compatibility.describe_worker")
-    async with system.running("worker", *command, PYTHONPATH=str(Path(__file__).parents[2])) as worker:
-        schedules = await until(lambda: _schedules(system.client, worker))
-    after = await _search_attributes(system.client)
+    async with product.running("worker", *command, PYTHONPATH=str(Path(__file__).parents[2])) as worker:
+        schedules = await until(lambda: _schedules(product.client, worker))
+    after = await _search_attributes(product.client)
     return json.loads(worker.last_words(1)) | {
         "schedules": schedules,
         "search_attributes": {name: after[name] for name in sorted(after.keys() - before.keys())},

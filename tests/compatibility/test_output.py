@@ -8,11 +8,13 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
+from lab.client import LabClient
 from lab.models import LabStatus
 from replace_etcd.cli import app
-from replace_etcd.cli.commands import doctor, follow, lab, take_over
+from replace_etcd.cli.commands import lab, take_over
 from replace_etcd.cli.exits import exit_code
-from replace_etcd.cli.json_output import ended_run
+from replace_etcd.cli.render.json_output import doctor_report, ended_run
+from replace_etcd.cli.render.replacements import print_started
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.plan import Check
@@ -73,7 +75,7 @@ def test_doctor_has_the_fields_that_it_had():
         "worker": {"host": "worker-0", "version": "0.1.0"},
         "checks": [check],
     }
-    now = doctor._as_json(client, "replace-etcd", diagnosis, [Check.model_validate(check)])
+    now = doctor_report(client, "replace-etcd", diagnosis, [Check.model_validate(check)])
     assert [*changes(released, now, "doctor", values=True)] == []
 
 
@@ -83,7 +85,7 @@ def test_start_without_watch_has_its_released_fields(capsys):
         "run_id": "01a29d29-2a84-7605-9f3b-6d53967d738a",
     }
     run = SimpleNamespace(id=released["workflow_id"], run_id=released["run_id"])
-    follow.print_started(run, as_json=True)
+    print_started(run, as_json=True)
     assert [*changes(released, json.loads(capsys.readouterr().out), "start", values=True)] == []
 
 
@@ -152,7 +154,7 @@ async def test_the_status_of_a_lab_has_the_fields_that_it_had(capsys, monkeypatc
     async def status(_):
         return LabStatus.model_validate(released)
 
-    monkeypatch.setattr(lab.LabClient, "status", status)
+    monkeypatch.setattr(LabClient, "status", status)
     assert await lab.print_status(tmp_path, as_json=True) == 0
     assert [*changes(released, json.loads(capsys.readouterr().out), "lab status", values=True)] == []
 

@@ -15,7 +15,7 @@ from tests.compatibility.kept import RELEASES, stored_by
 from tests.compatibility.names import changes
 from tests.support.command_server import WORKER, program
 from tests.support.faults import user_cluster
-from tests.support.system import WITHIN, running_system
+from tests.support.product import WITHIN, product_on_model
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 TAKE_OVER = {"take_over": "its Temporal is gone"}
@@ -63,12 +63,12 @@ def released(stored):
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
-async def system(stored, tmp_path_factory):
+async def product(stored, tmp_path_factory):
     """The admin cluster and the audit as they were left, and a worker of this code."""
     directory = tmp_path_factory.mktemp("system")
     (directory / "audit.db").write_bytes(stored["audit.db"])
     async with (
-        running_system(directory, json.loads(stored["admin_cluster.json"])) as running,
+        product_on_model(directory, state=json.loads(stored["admin_cluster.json"])) as running,
         running.running("worker", *program(WORKER), REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0"),
     ):
         yield running
@@ -98,21 +98,21 @@ async def test_each_record_keeps_its_values(stored, interrupted):
 
 
 @pytest.mark.needs("minutes")
-async def test_each_record_leads_to_the_step_to_resume_from(system, interrupted):
+async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted):
     runner = UnsandboxedWorkflowRunner()
-    async with Worker(system.client, task_queue="test", workflows=[Preflights], workflow_runner=runner):
-        found = await system.client.execute_workflow(
+    async with Worker(product.client, task_queue="test", workflows=[Preflights], workflow_runner=runner):
+        found = await product.client.execute_workflow(
             Preflights.run, interrupted, id="preflights", task_queue="test"
         )
     steps = {name: answer["plan"]["resume"]["step"] for name, answer in found.items()}
     assert steps == {name: RESUMED[name] for name in interrupted}
 
 
-async def finish(system, names):
+async def finish(product, names):
     """Another replacement of each user cluster takes over what one has left."""
 
     async def replace(name):
-        run = await system.client.start_workflow(
+        run = await product.client.start_workflow(
             "ReplaceEtcdReplica", request_for(name), id=f"replace-etcd.{name}", task_queue="replace-etcd"
         )
         if name == "uc-volume-to-leave":
@@ -124,36 +124,36 @@ async def finish(system, names):
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
-async def results(system):
+async def results(product):
     """One run was interrupted before the removal and one after it."""
-    return await finish(system, ("uc-draining", "uc-removed"))
+    return await finish(product, ("uc-draining", "uc-removed"))
 
 
 @pytest.mark.needs("minutes")
-async def test_resumed_replacement_ends_in_the_same_state_as_an_uninterrupted_one(system, results):
+async def test_resumed_replacement_ends_in_the_same_state_as_an_uninterrupted_one(product, results):
     assert {result["outcome"] for result in results.values()} == {"replaced"}
     for name in results:
-        assert await objects_of(system, name) == await objects_of(system, "uc-ended")
+        assert await objects_of(product, name) == await objects_of(product, "uc-ended")
 
 
-async def objects_of(system, namespace):
+async def objects_of(product, namespace):
     """Flag, strategy, budget, annotations and what else a replacement changes."""
     node = user_cluster.node_of(namespace, user_cluster.FAILED)
-    return await user_cluster.look(system.kubernetes, namespace, node, members=(), on_disk=())
+    return await user_cluster.read_cluster_state(product.kube, namespace, node, members=(), on_disk=())
 
 
 @pytest.mark.needs("minutes")
-async def test_status_and_list_print_what_they_did(system, results, released):
-    now = await answers_of(system, ["list", "status uc-draining"])
+async def test_status_and_list_print_what_they_did(product, results, released):
+    now = await answers_of(product, ["list", "status uc-draining"])
     assert [*changes(released["list"], now["list"], "list")] == []
     assert [*changes(released["status uc-ended"], now["status uc-draining"], "status")] == []
 
 
 @pytest.mark.needs("minutes")
-async def test_the_audit_has_the_same_answers_and_its_chain_continues(system, results, released):
+async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, results, released):
     head = released["audit verify"]["head"]
     before = {command: released[command] for command in ("audit list --plans", "audit show uc-ended")}
-    now = await answers_of(system, [*before, f"audit verify --head {head}"])
+    now = await answers_of(product, [*before, f"audit verify --head {head}"])
     runs, known = (answers["audit list --plans"]["items"] for answers in (now, before))
     assert len(runs) > len(known)
     del runs[: -len(known)]  # the newest come first
@@ -161,8 +161,8 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(system, re
 
 
 @pytest.mark.needs("time")
-async def test_replacement_interrupted_in_any_other_phase_is_finished(system, results, interrupted):
-    others = await finish(system, interrupted - results.keys())
+async def test_replacement_interrupted_in_any_other_phase_is_finished(product, results, interrupted):
+    others = await finish(product, interrupted - results.keys())
     assert {name: result["outcome"] for name, result in others.items()} == dict.fromkeys(others, "replaced")
     for name in others:
-        assert await objects_of(system, name) == await objects_of(system, "uc-ended"), name
+        assert await objects_of(product, name) == await objects_of(product, "uc-ended"), name

@@ -16,22 +16,22 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from lab.options import LabOptions
 from lab.processes import Component
-from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.api.tokens import add, new_token
 from replace_etcd.audit.history_import import events_of
 from replace_etcd.audit.schema import engine_of
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.models.result import ReplacementResult
+from tests.audit.histories import exported_histories, write_history
 from tests.support import postgres
 from tests.support.api_process import url_of
-from tests.support.scene import NAMESPACE, Scene, replaced
+from tests.support.backends.lab import lab_backend
+from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.waiting import until
 
 COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070"}
 TIME = pytest.mark.needs("time")
 REPOSITORY = Path(__file__).parents[2]
-HISTORIES = REPOSITORY / "tests" / "audit" / "histories"
 WORKER, API = "worker", "api"
 
 
@@ -88,7 +88,8 @@ def migrate(url, code, folder):
 )
 async def test_new_workers_finish_what_old_ones_began(released, shapes, database, tmp_path):
     """As docs/upgrade.md says; one of the old workers is killed as soon as the member is removed."""
-    async with running_temporal(tmp_path) as temporal, running_lab(LabOptions(shapes=shapes)) as lab:
+    async with running_temporal(tmp_path) as temporal, lab_backend(LabOptions(shapes=shapes)) as backend:
+        lab = backend.lab
         environment = {
             "TEMPORAL_ADDRESS": temporal.address,
             "KUBECONFIG": str(lab.kubeconfig),
@@ -114,24 +115,24 @@ async def test_new_workers_finish_what_old_ones_began(released, shapes, database
         secret, token = new_token("ann", ["read", "start"])
         add(tmp_path / "tokens", token)
         client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
-        scene = Scene(lab, client, None, old[0])
+        product = ProductHarness(backend, client, temporal, tmp_path)
         migrate(database, released, tmp_path)
         await asyncio.gather(*(each.start() for each in (*old, old_api)))
         try:
-            await scene.destroy()
+            await product.destroy()
             async with httpx.AsyncClient(headers={"Authorization": f"Bearer {secret}"}) as http:
                 routes = f"{await url_of(old_api)}/v1/replacements"
                 begun = (await http.post(routes, json={"user_cluster": NAMESPACE})).json()
                 run = client.get_workflow_handle(
                     begun["workflow_id"], run_id=begun["id"], result_type=ReplacementResult
                 )
-                await until(lambda: is_removed(scene, run), within=120)
+                await until(lambda: is_removed(product, run), within=120)
                 await old[0].kill()
                 migrate(database, REPOSITORY, tmp_path)
                 await asyncio.gather(*(each.start() for each in new))
                 await old[1].stop(grace=30)
                 await new_api.start()
-                replaced(await scene.result(run), await scene.judgement())
+                replaced(await product.result(run), await product.judgement())
                 for api in (old_api, new_api):
                     (listed,) = (await http.get(f"{await url_of(api)}/v1/replacements")).json()["items"]
                     assert (listed["run_id"], listed["outcome"]) == (begun["id"], "replaced")
@@ -142,8 +143,8 @@ async def test_new_workers_finish_what_old_ones_began(released, shapes, database
     store.close()
 
 
-async def is_removed(scene, run):
-    return any(step.name == "remove_member" for step in (await scene.progress(run)).steps)
+async def is_removed(product, run):
+    return any(step.name == "remove_member" for step in (await product.progress(run)).steps)
 
 
 @pytest.mark.needs("minutes", "git")
@@ -157,9 +158,9 @@ def test_both_releases_use_one_audit_at_the_same_time(released, tmp_path):
         command = [sys.executable, "-m", "replace_etcd.cli", "audit", *words]
         return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, check=True).stdout
 
-    old("import", HISTORIES / "replaced_after_approval.json")
+    old("import", write_history("replaced_after_approval", tmp_path))
     store = AuditStore.open(url)
-    store.append(events_of((HISTORIES / "abandoned.json").read_text()))
+    store.append(events_of(exported_histories()["abandoned"]))
     runs = store.list().items
     assert [run["run_id"] for run in json.loads(old("list", "--json"))["items"]] == [
         run.run_id for run in runs

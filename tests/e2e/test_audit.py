@@ -61,7 +61,7 @@ async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to
         store = AuditStore.open(environment["REPLACE_ETCD_AUDIT"])
         story = await recorded(store, run.first_execution_run_id or "", Outcome.INTERRUPTED)
         assert (story.replacement.incident, story.replacement.requested_by) == ("INC-77", "ann")
-        assert "everything is back" in story.replacement.reason
+        assert "everything is restored" in story.replacement.reason
         assert "restore_pod_disruption_budget" in {step.name for step in story.steps if step.by}
 
         budget = "blocks-the-drain"

@@ -94,7 +94,7 @@ async def test_an_exec_that_a_policy_refuses_is_no_lost_quorum(kubernetes):
     assert "no shells in production" in evidence
     assert "quorum" not in evidence
     (check,) = plan.refusals
-    assert "ask its owner to admit exec" in check.way_out
+    assert "ask the owner of that admission policy to allow exec" in check.way_out
 
 
 async def until_refused(harness):

@@ -74,7 +74,7 @@ async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_pa
     assert (result.outcome, result.left) == ("replaced", []), result.reason
     nothing_lost(report)
     assert result.plan is not None
-    assert "until the end, it names all of them" in said_of(result.plan, "names of new pods")[1]
+    assert "the Service will publish all pods" in said_of(result.plan, "names of new pods")[1]
     assert after["spec"] == before["spec"]
     assert not after["metadata"].get("annotations")
 

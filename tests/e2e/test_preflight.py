@@ -58,7 +58,7 @@ async def test_looking_changes_nothing_and_refusals_name_their_evidence(tmp_path
         assert any(name.startswith("kube-apiserver-") for name in evicted)
         assert "DaemonSet pod" in kept.values()
         assert not any(name.startswith("kube-etcd-") for name in evicted)
-        assert any("it would be admitted" in check.evidence for check in planned.plan.checks)
+        assert any("the eviction would be admitted" in check.evidence for check in planned.plan.checks)
 
         await product.lab.destroy("kube-etcd-2", "corrupt-db")  # wiped, it may rejoin under its old id
         assert "the quorum is lost" in (await refusal(product))["exactly one failed member"]

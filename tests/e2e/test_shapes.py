@@ -138,7 +138,7 @@ async def a_pod_that_could_start_elsewhere(harness: ActivityHarness, own: str) -
     plan = await harness.plan({"certificates_secret_prefix": "etcd-"})
     assert refused(plan) == {"start elsewhere", "certificates Secret"}
     said = said_of(plan, "start elsewhere")[1]
-    assert f"could start on {', '.join(others)}; its anti-affinity is only a preference" in said
+    assert f"could start on {', '.join(others)}; the pod's anti-affinity is only a preference" in said
     assert f"kubectl cordon {' '.join(others)}" in way_out(plan, "start elsewhere")
     assert "0 Secrets start with etcd-: none" in said_of(plan, "certificates Secret")[1]
     for node in others:

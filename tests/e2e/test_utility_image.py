@@ -42,7 +42,7 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
             assert evidence in check.evidence
             assert way_out in check.way_out
             assert await pods() == before
-        assert "a start tries it" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
+        assert "the replacement tests the image" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
 
         target = (await harness.plan({"utility_image": NOT_PULLED}, dry_run=True)).target
         left_by_a_killed_worker = trial_pod.trial_pod(target, Settings())

@@ -173,7 +173,10 @@ async def first_client_url_is_dead(product):
     await product.backend.damage()
 
 
-DAMAGED = (f"{FAILED} crashes: its log is damaged (`walpb: crc mismatch`)", "A replacement cures this.")
+DAMAGED = (
+    f"{FAILED} crashes: its write-ahead log is damaged (`walpb: crc mismatch`)",
+    "A replacement cures this.",
+)
 NO_LOST_QUORUM = ("quorum is lost", "restore.md")
 SITUATIONS = [
     Situation("damaged-log", damaged_log, "replaced", DAMAGED, in_ci=True),
@@ -200,9 +203,7 @@ SITUATIONS = [
         (f"{FAILED} runs, but is cut off",),
         NO_LOST_QUORUM,
     ),
-    Situation(
-        "corrupt-alarm", corrupt_alarm, "replaced", (f"{FAILED} is named by the alarm CORRUPT",), in_ci=True
-    ),
+    Situation("corrupt-alarm", corrupt_alarm, "replaced", (f"{FAILED} has a CORRUPT alarm",), in_ci=True),
     Situation("compacted-and-idle", compacted_and_idle, "replaced", DAMAGED, writes=False),
     Situation("quota-wants-requests", quota_wants_requests, "replaced", cluster=Reset(patch=WITH_REQUESTS)),
     Situation("restricted-namespace", restricted_namespace, "replaced", cluster=Reset(patch=RESTRICTED)),

@@ -232,7 +232,7 @@ SITUATIONS = [
     refused(
         "start-script-fails",
         recreated_with(setting(f"{CONTAINER}/command", FAILING_SCRIPT)),
-        "ends before etcd starts",
+        "exits before etcd starts",
         "cannot read the settings",
     ),
     refused(

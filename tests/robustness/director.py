@@ -76,7 +76,7 @@ FORGETTING = Cell(
     Fault.RESET,
 )
 """On the way back; the run that goes on does not know how much of it was done."""
-ON_THE_WAY = (INTERRUPTION, FORGETTING)
+FORWARD_STEPS = (INTERRUPTION, FORGETTING)
 JANITORS = 8
 REJOIN = {"limits": {"rejoin": "PT3S"}}
 
@@ -299,7 +299,7 @@ class Play:
         async def act() -> None:
             await held.arrived.wait()
             async with nullcontext() if cell.row.way is Way.INTERRUPTED else self._one_at_a_time:
-                if await done[cell.fault](cell, held) and cell not in ON_THE_WAY:
+                if await done[cell.fault](cell, held) and cell not in FORWARD_STEPS:
                     self.verdict.reached.add(cell)
             held.release()
 
@@ -421,7 +421,7 @@ class Play:
     async def _said(self, answers: list[tuple[str, Input]]) -> bool:
         """Whether one was accepted: the run may not have asked yet, or ask for something else."""
         for update, word in answers:
-            with suppress(replacements.NotTaken, RPCError, TimeoutError):
+            with suppress(replacements.AnswerRejected, RPCError, TimeoutError):
                 await replacements.answer(self._handle, update, word, within=ANSWER_WITHIN)
                 return True
         return False

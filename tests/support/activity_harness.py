@@ -29,12 +29,13 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Plan, ReplacementTarget
+from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import Fence, StepInput, StepResult
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.runs import Chain, UntoldEnd
+from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.backends.lab import LabBackend, as_asked, lab_backend
 from tests.support.lab.control_plane import client, pki, run_control_plane, scratch
@@ -73,7 +74,7 @@ class ScriptedRuns:
         self.states: dict[str, Chain] = {}
         self.cancelled: list[str] = []
         self.newest: dict[str, bool] = {}
-        self.ends: dict[str, UntoldEnd] = {}
+        self.ends: dict[str, UnrecordedEnd] = {}
         self.restored: set[str] = set()
 
     async def state_of(self, record: Record) -> Chain:
@@ -82,7 +83,7 @@ class ScriptedRuns:
     async def cancel(self, workflow_id: str, run_id: str) -> None:
         self.cancelled.append(run_id)
 
-    async def untold_end(self, workflow_id: str, run_id: str) -> UntoldEnd | None:
+    async def unrecorded_end(self, workflow_id: str, run_id: str) -> UnrecordedEnd | None:
         return self.ends.get(run_id)
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:

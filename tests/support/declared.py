@@ -14,7 +14,7 @@ COMPENSATIONS = {name for name, options in DECLARED.items() if options.total is 
 """The activities that only roll back or close a run."""
 REPORTING = {"append_audit_events", "send_notification"}
 JANITOR = {"find_interrupted_replacements", "take_over_record", "protect_stuck_replacement"}
-ON_THE_WAY = (
+FORWARD_STEPS = (
     set(DECLARED) - COMPENSATIONS - REPORTING - JANITOR - {"diagnose", "discover_etcd", "survey_etcd"}
 )
 """The forward steps of a replacement."""

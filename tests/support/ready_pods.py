@@ -8,7 +8,7 @@ from typing import Any, cast
 from replace_etcd.cluster import CONFIG_MAP, NODE, AdminCluster, CommandResult, Kind, Object
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 from tests.support.script import TARGET

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, Object
-from replace_etcd.models.plan import FlagPlace, Survivor
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.target import Survivor
 from tests.support.script import TARGET as SCRIPTED
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 

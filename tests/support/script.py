@@ -16,18 +16,10 @@ from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.audit import AuditEvent
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import (
-    Backup,
-    Check,
-    FlagPlace,
-    Member,
-    Plan,
-    ReplacementTarget,
-    Survivor,
-    Verdict,
-)
+from replace_etcd.models.plan import Backup, Check, Member, Plan, Verdict
 from replace_etcd.models.steps import (
     AuditInput,
     BackedUp,
@@ -43,6 +35,7 @@ from replace_etcd.models.steps import (
     StepResult,
     UtilityPodReady,
 )
+from replace_etcd.models.target import ReplacementTarget, Survivor
 from tests.support.declared import REPORTING
 
 TARGET = ReplacementTarget(

@@ -15,7 +15,7 @@ from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.models.record import Record
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.runs import Chain, UntoldEnd
+from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
@@ -167,7 +167,7 @@ class _NoRuns:
     async def cancel(self, workflow_id: str, run_id: str) -> None:
         raise AssertionError("nothing is cancelled here")
 
-    async def untold_end(self, workflow_id: str, run_id: str) -> UntoldEnd | None:
+    async def unrecorded_end(self, workflow_id: str, run_id: str) -> UnrecordedEnd | None:
         return None
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:

@@ -80,7 +80,7 @@ def script() -> Script:
 
 
 @asynccontextmanager
-async def playing(client: Client, script: Script, **options: Any) -> AsyncIterator[ScriptedWorker]:
+async def running_script(client: Client, script: Script, **options: Any) -> AsyncIterator[ScriptedWorker]:
     """Run a worker with scripted activities and these extra options, and a second one for the steps that wait."""
     common: dict[str, Any] = {
         "activities": [script.play],
@@ -120,7 +120,7 @@ async def scripted_worker(script: Script) -> AsyncIterator[ScriptedWorker]:
         await environment.client.operator_service.add_search_attributes(
             AddSearchAttributesRequest(namespace=environment.client.namespace, search_attributes=kinds)
         )
-        async with playing(
+        async with running_script(
             environment.client, script, workflow_runner=UnsandboxedWorkflowRunner()
         ) as scripted:
             yield scripted

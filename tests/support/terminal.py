@@ -21,7 +21,7 @@ from replace_etcd.temporal import replacements
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.command_server import COMMAND, program
 from tests.support.script import Script
-from tests.support.scripted_worker import playing
+from tests.support.scripted_worker import running_script
 from workflows.doctor import DiagnoseWorker
 
 WITHIN = 60.0
@@ -101,7 +101,7 @@ def script() -> Script:
 @asynccontextmanager
 async def working(client: Client, script: Script, **options: Any) -> AsyncIterator[None]:
     """Run a worker during the block, with these extra options."""
-    async with playing(client, script, workflow_runner=UnsandboxedWorkflowRunner(), **options):
+    async with running_script(client, script, workflow_runner=UnsandboxedWorkflowRunner(), **options):
         yield
 
 

@@ -1,7 +1,7 @@
 """The table of end-to-end replacements: by fault, replica, pod management policy, PDB mode and control plane.
 
 `make test` runs `EVERY_RUN`. CI covers every value and every shape at least once. `make test-full` covers every pair
-of values and every row, which takes hours (tests/unit/repository/test_variants.py).
+of values and every row, which takes hours.
 """
 
 import itertools

@@ -11,7 +11,7 @@ from pathlib import Path
 from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 
 AS_USER = ["setpriv", "--reuid=1001", "--regid=1001", "--clear-groups"]
 WITHOUT_CAPABILITIES = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]

@@ -26,7 +26,7 @@ from replace_etcd.monitoring.replacements import ReplacementMetrics
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.monitoring import named_metrics
 from tests.support.script import VOTERS, Script
-from tests.support.scripted_worker import playing
+from tests.support.scripted_worker import running_script
 
 ONE_FAILED = SurveyedEtcd(
     namespace="user-cluster-1",
@@ -96,7 +96,7 @@ async def test_all_workers_report_the_same_metrics_also_after_a_restart(
     script.answers["protect_survivors"] = StepResult(finished_at=now + timedelta(seconds=2))
     script.answers["wait_for_voter"] = MembersSeen(members=VOTERS, finished_at=now + timedelta(minutes=5))
     async with process(server, namespace, script.queue) as first:
-        async with playing(first.client, script, workflow_runner=UnsandboxedWorkflowRunner()):
+        async with running_script(first.client, script, workflow_runner=UnsandboxedWorkflowRunner()):
             run = await first.client.start_workflow(
                 "ReplaceEtcdReplica",
                 {"user_cluster": "user-cluster-1", "require_approval": True},
@@ -157,7 +157,7 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
     script.block("evict_failed_pod")
     script.fail("add_member")
     script.block("stand_guard")
-    async with playing(client, script, workflow_runner=UnsandboxedWorkflowRunner()):
+    async with running_script(client, script, workflow_runner=UnsandboxedWorkflowRunner()):
         run = await client.start_workflow(
             "ReplaceEtcdReplica",
             {"user_cluster": "user-cluster-1"},

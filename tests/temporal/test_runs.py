@@ -68,9 +68,9 @@ async def test_a_newer_run_of_the_same_id_takes_the_record_over_itself(temporal:
 
 async def test_end_is_returned_only_if_the_run_could_not_record_it(temporal: Temporal) -> None:
     run = await temporal.start()
-    assert await temporal.runs.untold_end(run.id, str(run.run_id)) is None
+    assert await temporal.runs.unrecorded_end(run.id, str(run.run_id)) is None
     await run.terminate()
-    end = await temporal.runs.untold_end(run.id, str(run.run_id))
+    end = await temporal.runs.unrecorded_end(run.id, str(run.run_id))
     assert end is not None
     assert end.outcome is Outcome.INTERRUPTED
     for kind, outcome in (("InvalidInput", Outcome.REFUSED), ("RolledBack", None)):
@@ -78,9 +78,9 @@ async def test_end_is_returned_only_if_the_run_could_not_record_it(temporal: Tem
         await failed.signal(Waiting.fail, kind)
         with pytest.raises(WorkflowFailureError):
             await failed.result()
-        end = await temporal.runs.untold_end(failed.id, str(failed.run_id))
+        end = await temporal.runs.unrecorded_end(failed.id, str(failed.run_id))
         assert (end and end.outcome) is outcome
-    assert await temporal.runs.untold_end(run.id, str(uuid.uuid4())) is None
+    assert await temporal.runs.unrecorded_end(run.id, str(uuid.uuid4())) is None
 
 
 async def test_requester_is_the_identity_of_the_client(temporal: Temporal) -> None:
@@ -169,7 +169,7 @@ async def test_state_is_unknown_while_the_server_is_down(tmp_path_factory: pytes
         temporal = Temporal(client, await cluster_id(client))
         run: Run = client.get_workflow_handle_for(Waiting.run, "replace-etcd.x", run_id=str(uuid.uuid4()))
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.UNKNOWN
-    assert await temporal.runs.untold_end(run.id, str(run.run_id)) is None
+    assert await temporal.runs.unrecorded_end(run.id, str(run.run_id)) is None
     assert await temporal.runs.is_restored("user-cluster-1", str(run.run_id))
 
 

@@ -16,7 +16,7 @@ from lab.control_plane.serving import LOOPBACK
 from lab.temporal_server import TemporalServer
 from replace_etcd.monitoring.traces import sending_traces
 from tests.support.script import Script
-from tests.support.scripted_worker import playing
+from tests.support.scripted_worker import running_script
 
 
 class Collector(HTTPServer):
@@ -61,7 +61,7 @@ async def test_each_attempt_is_a_span_in_the_trace_of_its_run(
     script = Script()
     script.errors["survey_etcd"] = ApplicationError("once")
     with sending_traces() as interceptors:
-        async with playing(
+        async with running_script(
             client, script, interceptors=interceptors, workflow_runner=UnsandboxedWorkflowRunner()
         ):
             run = await client.start_workflow("SurveyEtcd", id="survey", task_queue=script.queue)

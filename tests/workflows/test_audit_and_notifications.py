@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from temporalio.client import WorkflowHandle
 
-from replace_etcd.audit.views import story_of
+from replace_etcd.audit.views import details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.result import Outcome
@@ -31,7 +31,7 @@ async def test_all_events_are_audited_in_a_few_deliveries(
     assert kinds(script) == ["started", "planned", "finished"]
     assert [event.data["name"] for event in script.events if event.kind is EventKind.STEP] == script.calls
     assert len(script.deliveries) <= 4
-    story = story_of(script.events)
+    story = details_of(script.events)
     view = story.replacement
     assert (view.run_id, view.incident, view.requested_by) == (handle.first_execution_run_id, "INC-77", "ann")
     assert (view.replica, view.outcome) == ("kube-etcd-1", Outcome.REPLACED)

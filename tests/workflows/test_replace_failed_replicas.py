@@ -8,7 +8,7 @@ from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 
 from replace_etcd.audit.page import replacement_page
-from replace_etcd.audit.views import story_of
+from replace_etcd.audit.views import details_of
 from replace_etcd.models.failed_replicas import (
     FailedReplica,
     FailedReplicasRequest,
@@ -120,7 +120,7 @@ async def test_one_approval_replaces_all(whole):
         "step",
         "finished",
     ]
-    shown = replacement_page(story_of(events))
+    shown = replacement_page(details_of(events))
     assert "<h1>2 failed replicas of node-2</h1>" in shown
     assert "<dt>approved by</dt><dd>ann</dd>" in shown
     for each in result.replicas:

@@ -27,7 +27,7 @@ from tests.support.holds import PEOPLE, STORE, asked, dead_node, kinds, resuming
 from tests.support.replay import replay
 from tests.support.resets import FIRST_TASK, reset_to, tasks_that_scheduled
 from tests.support.script import PLAN, Script
-from tests.support.scripted_worker import ScriptedWorker, playing
+from tests.support.scripted_worker import ScriptedWorker, running_script
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 Handle = WorkflowHandle[Any, Any]
@@ -76,7 +76,7 @@ async def client(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Clie
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def forgetful(client: Client, script: Script) -> AsyncIterator[ScriptedWorker]:
-    async with playing(client, script, max_cached_workflows=0) as scripted:
+    async with running_script(client, script, max_cached_workflows=0) as scripted:
         yield scripted
 
 
@@ -127,7 +127,7 @@ async def test_every_workflow_task_has_a_command_while_an_answer_may_arrive(
     script.answers["preflight"] = PreflightResult(plan=PLANS["resolve"][0])
     script.fail("restore_initial_cluster_state")
     holds = script.block("note_hold")
-    async with playing(client, script) as scripted:
+    async with running_script(client, script) as scripted:
         handle = await scripted.start()
         await holds.wait()
         await until_ended(handle, STORE)
@@ -161,7 +161,7 @@ async def test_abort_that_arrives_with_the_start_is_audited_after_the_start(
         id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
     )
     handle = script.requests_cancellation_of = client.get_workflow_handle(own)
-    async with playing(client, script):
+    async with running_script(client, script):
         await client.execute_update_with_start_workflow(
             "abort", {"by": "ann"}, start_workflow_operation=start
         )
@@ -178,7 +178,7 @@ async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
     script.answers["preflight"] = PreflightResult(plan=RESUMING)
     script.fail("restore_initial_cluster_state")
     guarding = script.block(GUARD)
-    async with playing(client, script, max_cached_workflows=0) as scripted:
+    async with running_script(client, script, max_cached_workflows=0) as scripted:
         handle = await scripted.start()
         await asyncio.wait_for(guarding.wait(), WITHIN)
         (point,) = await tasks_that_scheduled(handle, GUARD)
@@ -193,7 +193,7 @@ async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
 
 async def test_reset_run_does_not_claim_that_nothing_was_changed(client: Client, script: Script) -> None:
     script.fail("cordon_node", "LockLost")
-    async with playing(client, script) as scripted:
+    async with running_script(client, script) as scripted:
         handle = await scripted.start()
         with pytest.raises(WorkflowFailureError):
             await handle.result()
@@ -212,7 +212,7 @@ async def test_a_cancel_that_comes_with_the_start_ends_it_with_an_outcome(
 ) -> None:
     handle = await ScriptedWorker(client, script).start()
     await handle.cancel()
-    async with playing(client, script):
+    async with running_script(client, script):
         await asyncio.gather(handle.result(), return_exceptions=True)
         assert (await handle.query("progress"))["outcome"] == Outcome.CANCELLED
     assert script.calls == []

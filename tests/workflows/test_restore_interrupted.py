@@ -188,8 +188,8 @@ class TestByHand:
     @pytest.mark.parametrize(
         ("submitted", "names"),
         [
-            ({"take_over": "x"}, "take_over is a reason, and names one user_cluster"),
-            ({**ONE, "take_over": " "}, "take_over is a reason"),
+            ({"take_over": "x"}, "take_over must be a non-empty reason, and requires user_cluster"),
+            ({**ONE, "take_over": " "}, "take_over must be a non-empty reason"),
             ({"user_cluster": "Not A Name"}, "user_cluster"),
             ({"usercluster": "x"}, "usercluster: extra inputs are not permitted"),
         ],

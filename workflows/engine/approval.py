@@ -5,7 +5,7 @@ from temporalio import workflow
 from workflows.engine import versions
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.plan import ReplacementTarget
+    from replace_etcd.models.target import ReplacementTarget
 
 PLACEMENT = ("pod_uid", "node", "node_uid", "node_hostname", "node_ready", "node_lease", "volume_can_move")
 """The fields of a target that change when its pod starts on another node."""

@@ -12,7 +12,7 @@ from workflows.engine.activities import Timeouts, start
 with workflow.unsafe.imports_passed_through():
     from activities.audit_log import AuditActivities
     from activities.notifications import NotificationActivities
-    from replace_etcd.errors import LATE
+    from replace_etcd.errors import ALWAYS_FINAL
     from replace_etcd.models.audit import AuditEvent
     from replace_etcd.models.notice import Notice
     from replace_etcd.models.steps import AuditInput, NoticeInput, Undelivered
@@ -42,7 +42,9 @@ async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
         if part.events:
             input = AuditInput(events=part.events)
             summary = f"{len(part.events)} events"
-            await start(AuditActivities.append_audit_events, input, summary, timeouts=timeouts, final=LATE)
+            await start(
+                AuditActivities.append_audit_events, input, summary, timeouts=timeouts, final=ALWAYS_FINAL
+            )
         for notice in part.notices:
             notice_input = NoticeInput(notice=notice)
             summary = notice.event.value
@@ -51,7 +53,7 @@ async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
                 notice_input,
                 summary,
                 timeouts=timeouts,
-                final=LATE,
+                final=ALWAYS_FINAL,
             )
     except ActivityError:
         return False

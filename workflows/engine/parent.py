@@ -11,9 +11,9 @@ from workflows.engine.approval import is_deleted
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failed_replicas import ApprovedPlan, ReplicaEvent, digest
     from replace_etcd.models.notice import WaitReason
-    from replace_etcd.models.plan import ReplacementTarget
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.result import Outcome
+    from replace_etcd.models.target import ReplacementTarget
 
 MAX_REASON_LENGTH = 1000
 """A reason is cut to this many characters before it is sent in a signal."""

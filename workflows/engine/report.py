@@ -13,7 +13,7 @@ from workflows.engine.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
-    from replace_etcd.errors import LATE
+    from replace_etcd.errors import ALWAYS_FINAL
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
     from replace_etcd.models.request import ReplacementRequest
@@ -100,7 +100,7 @@ class Report:
         if workflow.cancellation_reason() is None:
             info = workflow.info()
             this_run = RunReference(workflow_id=info.workflow_id, run_id=info.run_id)
-            await start(RunActivities.request_cancellation, this_run, "end as cancelled", final=LATE)
+            await start(RunActivities.request_cancellation, this_run, "end as cancelled", final=ALWAYS_FINAL)
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
         raise asyncio.CancelledError
 

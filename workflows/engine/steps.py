@@ -19,12 +19,12 @@ from workflows.engine.removal import MemberRemoval, Removal
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.template_guard import GuardActivities as Guard
-    from replace_etcd.errors import FINAL, LATE
+    from replace_etcd.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase, further
-    from replace_etcd.models.plan import ReplacementTarget
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Step
     from replace_etcd.models.steps import Fence, LeftInPlace, StepInput, StepResult
+    from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.step import options_of
 
 
@@ -175,7 +175,9 @@ class Steps:
     ) -> ResultT:
         """Run a compensation, which is retried without limit unless `within` sets one."""
         input = self._input(activity, fields, phase)
-        return await self._run(activity, input, summary, replace(timeouts_of(activity), total=within), LATE)
+        return await self._run(
+            activity, input, summary, replace(timeouts_of(activity), total=within), ALWAYS_FINAL
+        )
 
     @asynccontextmanager
     async def survivors_guarded(self) -> AsyncIterator[None]:
@@ -186,7 +188,7 @@ class Steps:
         input = self._input(Guard.stand_guard, {})
         timeouts = timeouts_of(Guard.stand_guard, self._limits)
         summary = options_of(Guard.stand_guard).summary_of(input)
-        guard = self._start(Guard.stand_guard, input, summary, timeouts, LATE, removed=True)
+        guard = self._start(Guard.stand_guard, input, summary, timeouts, ALWAYS_FINAL, removed=True)
         publishing = asyncio.create_task(self._publish_end_of(guard))
         yield
         guard.cancel()
@@ -205,7 +207,7 @@ class Steps:
 
     async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
         self._raise_if_stopped()
-        final = LATE if self.member_removal.may_be_applied else FINAL
+        final = ALWAYS_FINAL if self.member_removal.may_be_applied else FINAL
         result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
         self._raise_if_stopped()
         return result

@@ -255,5 +255,5 @@ def _ending(cause: BaseException | None) -> tuple[Outcome, str]:
             return Outcome.REFUSED, cause.message
         return ReplacementResult.model_validate(cause.details[0]).outcome, cause.message
     if isinstance(cause, CancelledError):
-        return Outcome.CANCELLED, "cancelled before the member was removed; everything is restored"
+        return Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back"
     return Outcome.INTERRUPTED, f"ended from outside: {cause}"

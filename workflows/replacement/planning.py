@@ -13,8 +13,9 @@ from workflows.replacement.run import Run
 with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Plan, ReplacementTarget, Resume
+    from replace_etcd.models.plan import Plan, Resume
     from replace_etcd.models.result import Outcome
+    from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.temporal.details import refusal
     from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 

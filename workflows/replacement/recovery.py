@@ -25,10 +25,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.template_guard import GuardActivities as Guard
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Check, ReplacementTarget
+    from replace_etcd.models.plan import Check
     from replace_etcd.models.request import Choice, Limits, Resolution, SignedReason
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import EarlierChanges
+    from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.temporal.details import dead_node, held, what_stays
 
 GIVES_UP = "this run changes nothing any more"

@@ -17,9 +17,10 @@ from workflows.replacement.todo import Todo
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Plan, ReplacementTarget
+    from replace_etcd.models.plan import Plan
     from replace_etcd.models.request import DrainMode, ReplacementRequest
     from replace_etcd.models.steps import BackedUp, MemberAdded, SnapshotTaken, StepResult, UtilityPodReady
+    from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.step import options_of
 
 

@@ -113,7 +113,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, str | None]) 
         run = replacements.handle(client, described.id, described.run_id)
         try:
             await replacements.answer(run, update, argument, within=TIMEOUT)
-        except replacements.NotTaken as error:
+        except replacements.AnswerRejected as error:
             raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
         except TimeoutError as error:
             raise CliError(

@@ -12,7 +12,7 @@ from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.plan import Check
 from replace_etcd.models.result import Progress
-from replace_etcd.temporal.replacements import Attempt, Ending
+from replace_etcd.temporal.replacements import AttemptStatus, Ending
 from replace_etcd.temporal.search_attributes import (
     FAILED_REPLICA,
     INCIDENT,
@@ -50,7 +50,7 @@ def running_run(
     described: WorkflowExecutionDescription,
     progress: Progress | None,
     phase: str | None,
-    attempt: Attempt | None,
+    attempt: AttemptStatus | None,
     *,
     has_worker: bool,
 ) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.temporal.answer_commands import ANSWERS, command
-from replace_etcd.temporal.replacements import Attempt
+from replace_etcd.temporal.replacements import AttemptStatus
 
 LONG_STEP_SECONDS = 5.0
 """Without a terminal, a running step is printed after this time, and again at this interval if it reports progress."""
@@ -79,7 +79,7 @@ class ProgressView:
         self._workflow_id = workflow_id
         self._now = now
         self._progress: Progress | None = None
-        self._attempt: Attempt | None = None
+        self._attempt: AttemptStatus | None = None
         self._worker_answers = True
         self._printed_steps = 0
         self._printed_question: object = None
@@ -107,7 +107,7 @@ class ProgressView:
         """Print one line of plain text."""
         self._narrator.say(text)
 
-    def update(self, progress: Progress | None, attempt: Attempt | None = None) -> None:
+    def update(self, progress: Progress | None, attempt: AttemptStatus | None = None) -> None:
         """Print the changes since the last update; `progress` is None if the worker does not answer."""
         if (progress is not None) != self._worker_answers:
             self._worker_answers = progress is not None
@@ -163,7 +163,7 @@ class _LongStep:
         self._next_line_at = LONG_STEP_SECONDS
         self._note: str | None = None
 
-    def lines(self, progress: Progress, attempt: Attempt | None, seconds: float) -> list[str]:
+    def lines(self, progress: Progress, attempt: AttemptStatus | None, seconds: float) -> list[str]:
         """One line if the step has run for `LONG_STEP_SECONDS` and its attempt or heartbeat has changed, else none."""
         step = (progress.current, progress.current_since, attempt and attempt.number)
         if step != self._step:
@@ -186,7 +186,7 @@ def step_line(step: Step) -> str:
     return f"{state} {step.name:<32}{seconds:6.2f} s{attempts}  [dim]{note}[/]"
 
 
-def attempt_note(attempt: Attempt | None, now: datetime | None = None) -> str:
+def attempt_note(attempt: AttemptStatus | None, now: datetime | None = None) -> str:
     """The number of a repeated attempt with the last error, and the last heartbeat, as markup."""
     if attempt is None:
         return ""

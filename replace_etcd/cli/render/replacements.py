@@ -20,7 +20,7 @@ from replace_etcd.models.janitor import Restored
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from replace_etcd.models.result import Outcome, Progress, Step, one_line
 from replace_etcd.temporal.answer_commands import user_cluster_of
-from replace_etcd.temporal.replacements import Attempt, Ending, Handle
+from replace_etcd.temporal.replacements import AttemptStatus, Ending, Handle
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
 
 NOT_WRAPPED = 300
@@ -68,7 +68,9 @@ def print_heading(console: Console, described: WorkflowExecutionDescription) -> 
     console.print(f"{described.id} (run {described.run_id}) {state} for {seconds:.1f} s", markup=False)
 
 
-def print_progress(console: Console, workflow_id: str, progress: Progress, attempt: Attempt | None) -> None:
+def print_progress(
+    console: Console, workflow_id: str, progress: Progress, attempt: AttemptStatus | None
+) -> None:
     """Print the phase, the finished steps, the current step, and any decision that the run waits for."""
     console.print(f"phase: {progress.phase.value}", markup=False)
     print_steps(console, progress.steps)

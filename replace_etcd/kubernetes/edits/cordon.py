@@ -6,7 +6,7 @@ Each replacement that needs the cordon (a holder) adds its own annotation, and o
 from replace_etcd.cluster import NODE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 HOLDER_PREFIX = "replace-etcd/cordon."

@@ -11,11 +11,11 @@ from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, pods_of, stateful_set_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copied_from, needs_copy, with_existing
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 
-async def keep_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
+async def ensure_flag_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
     """Create the copy of the ConfigMap, or update it if it differs; do nothing if the replacement needs no copy."""
     if not needs_copy(target):
         return
@@ -45,7 +45,7 @@ async def keep_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTar
     permit.settled()
 
 
-async def give_up_copy(tools: Toolbox, target: ReplacementTarget) -> None:
+async def release_flag_copy(tools: Toolbox, target: ReplacementTarget) -> None:
     """Delete the copy of the ConfigMap or, if pods still use it, make those pods its owners. Idempotent."""
     if not needs_copy(target):
         return

@@ -11,7 +11,7 @@ import shlex
 from replace_etcd.cluster import SERVICE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, touch, untouch
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
@@ -19,7 +19,7 @@ ALL_PODS = "publishNotReadyAddresses"
 OURS = "replace-etcd/names-all-pods"
 
 
-def names_all_pods(service: Object) -> bool:
+def publishes_all_pods(service: Object) -> bool:
     """Whether the Service publishes the DNS names of pods that are not Ready."""
     return service["spec"].get(ALL_PODS) is True
 
@@ -29,13 +29,13 @@ def is_ours_to_restore(service: Object) -> bool:
     return OURS in (service["metadata"].get("annotations") or {})
 
 
-async def name_all_pods(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
+async def publish_all_pods(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
     """Set `publishNotReadyAddresses` on the target's Service; do nothing if the plan does not require it."""
     if name := target.service_to_widen:
         await guarded_patch(tools, permit, SERVICE, name, target.user_cluster, change=_widened)
 
 
-async def name_ready_pods(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
+async def restore_headless_service(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
     """Remove `publishNotReadyAddresses` from the Service if a replacement has set it.
 
     The Service is written even if it was not changed. That changes its resourceVersion, so that a delayed patch from a
@@ -46,14 +46,14 @@ async def name_ready_pods(tools: Toolbox, permit: ChangePermit, target: Replacem
             await guarded_patch(tools, permit, SERVICE, name, target.user_cluster, change=change)
 
 
-async def must_name_all_pods(tools: Toolbox, target: ReplacementTarget) -> None:
+async def must_publish_all_pods(tools: Toolbox, target: ReplacementTarget) -> None:
     """Raise if `publishNotReadyAddresses` was reverted: the survivors could not resolve the new member's name.
 
     After the member's removal this is no reason to stop: the step that waits for the new member sets the field again.
     """
     if (name := target.service_to_widen) and not target.is_removed:
         found = await tools.cluster.get(SERVICE, name, target.user_cluster)
-        if found is None or not names_all_pods(found):
+        if found is None or not publishes_all_pods(found):
             raise PreconditionFailed(
                 f"somebody reverted Service {name}: {ALL_PODS} is not set, so the new member would have no DNS name"
             )
@@ -80,7 +80,7 @@ def _by_kubectl(target: ReplacementTarget, merged: Object) -> str:
 
 
 def _widened(found: Object | None) -> Patch:
-    if found is None or names_all_pods(found):
+    if found is None or publishes_all_pods(found):
         return []
     annotations = {**(found["metadata"].get("annotations") or {}), OURS: "true"}
     return [added("/metadata/annotations", annotations), added(f"/spec/{ALL_PODS}", True)]
@@ -92,7 +92,10 @@ def _restored(found: Object | None) -> Patch:
     if not is_ours_to_restore(found):
         return [touch(found)]
     annotation = OURS.replace("/", "~1")
-    paths = [f"/metadata/annotations/{annotation}", *([f"/spec/{ALL_PODS}"] if names_all_pods(found) else [])]
+    paths = [
+        f"/metadata/annotations/{annotation}",
+        *([f"/spec/{ALL_PODS}"] if publishes_all_pods(found) else []),
+    ]
     return [{"op": "remove", "path": path} for path in paths]
 
 

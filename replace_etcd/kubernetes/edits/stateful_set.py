@@ -9,8 +9,8 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
-from replace_etcd.models.plan import ReplacementTarget
-from replace_etcd.models.variants import ON_DELETE as ON_DELETE  # noqa: PLC0414
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
@@ -26,10 +26,10 @@ def stateful_set_name(target: ReplacementTarget) -> str:
 async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> Object:
     """Read the target's StatefulSet; raise `PreconditionFailed` if it was deleted or re-created."""
     name = stateful_set_name(target)
-    return must_be_pinned(await tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target)
+    return must_match_target(await tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target)
 
 
-def must_be_pinned(found: Object | None, target: ReplacementTarget) -> Object:
+def must_match_target(found: Object | None, target: ReplacementTarget) -> Object:
     """Return the StatefulSet if it has the target's UID; otherwise raise `PreconditionFailed`."""
     if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
         raise PreconditionFailed(
@@ -38,7 +38,7 @@ def must_be_pinned(found: Object | None, target: ReplacementTarget) -> Object:
     return found
 
 
-def strategy_meanwhile(target: ReplacementTarget) -> Object:
+def strategy_during_replacement(target: ReplacementTarget) -> Object:
     """Return the update strategy during the replacement: `OnDelete`, unless a controller would revert the edit."""
     return target.edit_policy.update_strategy(target.update_strategy)
 
@@ -60,14 +60,14 @@ def way_to_roll_out(target: ReplacementTarget) -> WayOut:
     )
 
 
-def flag_back(found: Object, target: ReplacementTarget) -> Patch:
+def flag_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
     """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value."""
     if flag_of(found, target) == target.flag.existing != target.flag.original:
         return [replaced(target.flag.path, target.flag.original), replaced("/spec/updateStrategy", ON_DELETE)]
     return []
 
 
-def strategy_back(found: Object, target: ReplacementTarget) -> Patch:
+def strategy_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
     """Return the patch that restores the update strategy; empty unless the strategy is still our `OnDelete`."""
     if found["spec"]["updateStrategy"] == ON_DELETE != target.update_strategy:
         return [replaced("/spec/updateStrategy", target.update_strategy)]
@@ -81,7 +81,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     """
     found = await read_stateful_set(tools, target)
     strategy = found["spec"]["updateStrategy"]
-    if flag_of(found, target) != target.flag.existing or strategy != strategy_meanwhile(target):
+    if flag_of(found, target) != target.flag.existing or strategy != strategy_during_replacement(target):
         raise PreconditionFailed(
             f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
             f" the updateStrategy {strategy}"

@@ -82,7 +82,7 @@ def obstacles_in_cluster(
     return [Obstacle(reason) for reason in reasons]
 
 
-def written(taint: Object) -> str:
+def format_taint(taint: Object) -> str:
     """Format a taint in the syntax of `kubectl taint`."""
     value = f"={taint['value']}" if taint.get("value") else ""
     return f"{taint['key']}{value}:{taint['effect']}"
@@ -92,7 +92,9 @@ def _taints(pod: Object, node: Object) -> Iterator[Obstacle]:
     for taint in untolerated_taints(pod, node):
         if taint["key"] in CHECKED_SEPARATELY:
             continue
-        reason = f"{node['metadata']['name']} has the taint {written(taint)}, which the pod does not tolerate"
+        reason = (
+            f"{node['metadata']['name']} has the taint {format_taint(taint)}, which the pod does not tolerate"
+        )
         if condition := SET_BY_CONDITION.get(taint["key"]):  # Kubernetes would set the taint again at once
             message = _condition(node, condition).get("message")
             yield Obstacle(f"{reason} ({condition}: {message})" if message else reason)

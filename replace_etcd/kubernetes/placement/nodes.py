@@ -2,7 +2,7 @@
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 
 NODE_LEASES = "kube-node-lease"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"

@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     credentials_of_client,
 )
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import EtcdctlAccess, ReplacementTarget
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.settings import Settings
 
 CONTAINER = "etcdctl"

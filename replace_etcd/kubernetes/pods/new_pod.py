@@ -14,7 +14,7 @@ from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import in_pod, read_pointer
-from replace_etcd.models.plan import FlagPlace
+from replace_etcd.models.flag import FlagPlace
 
 REMOVED_BY_KUBERNETES = ("foregroundDeletion", "orphan")
 NOT_ASKED = ("does not support dry run", 'cannot create resource "pods"')

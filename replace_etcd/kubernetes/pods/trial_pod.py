@@ -11,7 +11,7 @@ from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import NotStarted, NotYet
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, utility_pod, why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/trial"

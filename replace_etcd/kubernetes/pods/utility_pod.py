@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
-from replace_etcd.models.plan import EtcdctlAccess, ReplacementTarget
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.settings import Settings
 
 CONTAINER = "etcd-utility"

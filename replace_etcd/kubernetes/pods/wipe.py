@@ -11,7 +11,7 @@ from enum import StrEnum
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA, data_directory, log_directory
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 
 OLD_DATA = ".replace-etcd-old-"
 """Followed by the removed member's ID, the name of the directory that keeps its old data. No wipe deletes it."""

@@ -7,7 +7,7 @@ import posixpath
 from collections.abc import Iterable
 
 from replace_etcd.cluster import Object
-from replace_etcd.models.plan import EtcdctlAccess
+from replace_etcd.models.target import EtcdctlAccess
 
 SOURCES = ("secret", "configMap", "projected")
 MOUNT_FIELDS = ("mountPath", "subPath", "readOnly")

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
-from replace_etcd.models.plan import EtcdctlAccess
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
 
 POD = "{pod}"

@@ -24,7 +24,8 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     find_flag,
     read_pointer,
 )
-from replace_etcd.models.plan import FlagPlace, ReplacementTarget
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 
 COPY_OF = "replace-etcd/copy-of"

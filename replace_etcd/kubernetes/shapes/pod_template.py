@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from replace_etcd.cluster import Object
-from replace_etcd.models.plan import FlagPlace
+from replace_etcd.models.flag import FlagPlace
 
 FLAG = "--initial-cluster-state"
 VARIABLE = "ETCD_INITIAL_CLUSTER_STATE"

@@ -26,15 +26,15 @@ def needs_sync(probe: Object | None) -> bool:
     return (path.startswith(WHEN_IN_SYNC) and LOCAL not in path) or "endpoint health" in words
 
 
-def seconds_of(probe: Object) -> int:
+def probe_deadline_seconds(probe: Object) -> int:
     """Return for how many seconds after its start a container may fail the probe, using Kubernetes' defaults."""
     period, failures = probe.get("periodSeconds", 10), probe.get("failureThreshold", 3)
     return int(probe.get("initialDelaySeconds", 0) + period * failures)
 
 
-def described(container: Object, name: str) -> str:
+def describe_probe(container: Object, name: str) -> str:
     """Describe a probe and its time limit, for a message."""
     probe = container[name]
     http = probe.get("httpGet")
     asks = f"GET :{http['port']}{http.get('path', '/')}" if http else "etcdctl endpoint health"
-    return f"{name} ({asks}) restarts a member that is not in sync after {seconds_of(probe)} s"
+    return f"{name} ({asks}) restarts a member that is not in sync after {probe_deadline_seconds(probe)} s"

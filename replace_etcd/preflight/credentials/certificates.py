@@ -13,8 +13,8 @@ from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, CONTAINER
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import option
-from replace_etcd.models.plan import EtcdctlAccess, ReplacementTarget
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.certificates import (
     RENEW,
@@ -60,7 +60,7 @@ async def check_certificates(state: PreflightState) -> None:
 
 def _report_expiry(state: PreflightState, found: list[Certificate]) -> None:
     now = datetime.now(UTC)
-    needed = needed_for(state.request)
+    needed = required_validity(state.request)
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
         evidence = f"{listed}; members with expired certificates reject each other and appear to have failed"
@@ -74,7 +74,7 @@ def _report_expiry(state: PreflightState, found: list[Certificate]) -> None:
         state.findings.ok("certificates", listed)
 
 
-def needed_for(request: ReplacementRequest) -> timedelta:
+def required_validity(request: ReplacementRequest) -> timedelta:
     """Return how long the certificates must remain valid: for the request's hold limit, and at least 24 hours."""
     return max(MINIMUM_VALIDITY, request.limits.hold)
 

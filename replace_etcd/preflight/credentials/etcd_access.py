@@ -15,7 +15,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access, without_env
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.plan import EtcdctlAccess
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
 
@@ -118,7 +118,7 @@ def other_accesses(container: Object, settings: Settings, namespace: str, said: 
     return sorted(others, key=lambda access: (access.cert == first.cert) is not other_endpoint_first)
 
 
-async def enough_answer(state: PreflightState, health: ClusterHealth) -> bool:
+async def require_majority(state: PreflightState, health: ClusterHealth) -> bool:
     """Return whether a majority follows one leader, and refuse if not.
 
     The refusal reports a lost quorum only if the diagnosis has found one.

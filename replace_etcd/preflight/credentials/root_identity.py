@@ -10,7 +10,7 @@ Secrets that the settings allow.
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
-from replace_etcd.models.plan import Survivor
+from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.state import PreflightState
 
 POD = "{pod}"

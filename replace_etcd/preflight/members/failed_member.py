@@ -2,7 +2,8 @@
 
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member, Survivor
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
+from replace_etcd.models.target import Survivor
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.membership import (
     command_for_people,

@@ -10,7 +10,7 @@ from collections import defaultdict
 
 from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
 from replace_etcd.models.plan import Member
-from replace_etcd.preflight.proof import disproved
+from replace_etcd.preflight.proof import refuse_unless_removed
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "member add"
@@ -51,7 +51,7 @@ async def check_joining(state: PreflightState) -> None:
         for each in (_identity_problem(state), _discovery_problem(state), _version_problem(state))
         if each
     ]:
-        disproved(state, NAME, "; ".join(problems), EDIT)
+        refuse_unless_removed(state, NAME, "; ".join(problems), EDIT)
     else:
         state.findings.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
 

@@ -21,9 +21,11 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     flag_text_in,
     option,
 )
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
-from replace_etcd.models.plan import FlagPlace, Member, ReplacementTarget, Resume
+from replace_etcd.models.plan import Member, Resume
 from replace_etcd.models.record import Record
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.membership import peer_urls_by_template
 from replace_etcd.preflight.state import PreflightState

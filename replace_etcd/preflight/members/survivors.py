@@ -4,7 +4,7 @@ import re
 
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import words_of
+from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import CORRUPT, USER_LIST, Alarm, known_to_corrupt
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of, read_hashes
@@ -114,7 +114,7 @@ async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str)
         evidence = "etcdctl may administer etcd: authentication is off, or etcdctl has root's certificate or password"
         state.findings.ok("authentication", evidence)
         return True
-    said = words_of(answer.stderr)
+    said = error_message(answer.stderr)
     if not REFUSED_BY_ETCD.search(said):
         evidence = f"could not determine whether etcdctl may administer etcd: {said}"
         state.findings.refuse("authentication", evidence, NO_ANSWER)

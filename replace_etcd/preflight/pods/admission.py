@@ -9,7 +9,7 @@ from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.pod_fields import resource_choices
 from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.state import PreflightState, is_transient
 
 NAME = "admission of the utility Pod"

@@ -9,7 +9,12 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
-from replace_etcd.kubernetes.placement.node_fit import Obstacle, obstacles_in_cluster, obstacles_on, written
+from replace_etcd.kubernetes.placement.node_fit import (
+    Obstacle,
+    format_taint,
+    obstacles_in_cluster,
+    obstacles_on,
+)
 from replace_etcd.kubernetes.pods.new_pod import (
     as_admitted,
     lasting_finalizers,
@@ -25,7 +30,7 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.pods.image_trial import check_images
 from replace_etcd.preflight.pods.placement import other_fitting_nodes
-from replace_etcd.preflight.proof import disproved, not_checked
+from replace_etcd.preflight.proof import refuse_unless_removed, report_check_error
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 
@@ -52,7 +57,7 @@ async def check_new_pod(state: PreflightState) -> None:
             node = (await other_fitting_nodes(state))[0] if state.volume_to_leave else state.node
             await check_images(state, planned, pod, node, unread)
     except ReplacementError as error:
-        not_checked(state, "new pod", error)
+        report_check_error(state, "new pod", error)
 
 
 def _survivors(state: PreflightState) -> list[Object]:
@@ -81,7 +86,7 @@ def _check_old_pod(state: PreflightState) -> None:
         evidence = (
             f"{whose} has the finalizer {', '.join(finalizers)}, which keeps a deleted pod from terminating"
         )
-        disproved(state, name, evidence, way_out)
+        refuse_unless_removed(state, name, evidence, way_out)
     elif is_overdue and state.node_ready:
         evidence = f"{state.replica} should have terminated at {pod['metadata']['deletionTimestamp']}, but still exists"
         node = state.node["metadata"]["name"]
@@ -89,7 +94,7 @@ def _check_old_pod(state: PreflightState) -> None:
             f"check the kubelet's log on {node} to see why the pod cannot be stopped; its etcd process may still be"
             " running"
         )
-        disproved(state, name, evidence, why)
+        refuse_unless_removed(state, name, evidence, why)
     elif shared := lasting_finalizers(pod, []):
         evidence = f"every etcd pod has the finalizer {', '.join(shared)}"
         state.findings.warn(
@@ -106,7 +111,9 @@ async def _check_creation(state: PreflightState) -> None:
         evidence = (
             f"StatefulSet {state.stateful_set_name} has been terminating since {since}, and creates no pods"
         )
-        disproved(state, name, evidence, "create the StatefulSet again once it is gone, then start again")
+        refuse_unless_removed(
+            state, name, evidence, "create the StatefulSet again once it is gone, then start again"
+        )
         return
     is_ordered = found["spec"].get("podManagementPolicy") != "Parallel"
     lower = [each for each in state.pods if is_ordered and _ordinal(each) < _ordinal(state.replica)]
@@ -134,7 +141,7 @@ async def _check_creation(state: PreflightState) -> None:
         way_out = (
             f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
         )
-        disproved(state, name, evidence, way_out)
+        refuse_unless_removed(state, name, evidence, way_out)
 
 
 def _ordinal(pod: str) -> int:
@@ -157,7 +164,9 @@ async def _check_admission(state: PreflightState, pod: Object) -> None:
             "create the missing object, or change the policy or the quota; if the pod template has to change, set"
             " updateStrategy to OnDelete in the same patch, so that no survivor restarts"
         )
-        disproved(state, name, f"{state.replica} would not be created again: {answer.refused}", way_out)
+        refuse_unless_removed(
+            state, name, f"{state.replica} would not be created again: {answer.refused}", way_out
+        )
     elif answer.unknown:
         state.findings.warn(name, f"a dry run is not possible: {answer.unknown}")
     else:
@@ -188,7 +197,7 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
             commands=[kubectl_commands.edit_pod_spec(found, **dict.fromkeys(problems))],
             afterwards=kubectl_commands.afterwards(found),
         )
-        disproved(state, name, f"the pod template has {'; '.join(problems.values())}", way_out)
+        refuse_unless_removed(state, name, f"the pod template has {'; '.join(problems.values())}", way_out)
 
 
 async def _check_scheduling(state: PreflightState, pod: Object) -> None:
@@ -202,13 +211,13 @@ async def _check_scheduling(state: PreflightState, pod: Object) -> None:
     found = obstacles_on(state.node, pod, others=others, nodes=nodes)
     found += obstacles_in_cluster(state.node, pod, others=others, nodes=nodes)
     if found:
-        disproved(state, name, "; ".join(each.reason for each in found), _way_onto(node, found))
+        refuse_unless_removed(state, name, "; ".join(each.reason for each in found), _way_onto(node, found))
     else:
         state.findings.ok(name, f"{node} can run a pod from the current template")
 
 
 def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
-    taints = [f"{written(each.taint)}-" for each in found if each.taint]
+    taints = [f"{format_taint(each.taint)}-" for each in found if each.taint]
     labels = [f"{key}={value}" for each in found for key, value in each.labels.items()]
     commands = [
         kubectl("", verb, "node", node, *words)
@@ -256,7 +265,7 @@ async def _check_references(state: PreflightState, pod: Object) -> list[str]:
             missing.append(f"{kind} {each} has no key {', '.join(lacking)}")
     if missing:
         way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
-        disproved(state, name, "; ".join(missing), way_out)
+        refuse_unless_removed(state, name, "; ".join(missing), way_out)
     elif needed and not unread:
         state.findings.ok(
             name,

@@ -9,7 +9,7 @@ from typing import Any
 from replace_etcd.kubernetes.pods.pod_fields import ROOT, pod_fields, security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import where_to_copy
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 
@@ -43,7 +43,7 @@ def _user_of_image(state: PreflightState) -> int:
     return ROOT
 
 
-def look_for_image(state: PreflightState, target: ReplacementTarget) -> None:
+def check_image_on_node(state: PreflightState, target: ReplacementTarget) -> None:
     """Warn unless the node's status lists the public utility image. Used when no trial Pod has tested the image."""
     image = target.utility_image
     if image != PUBLIC_UTILITY_IMAGE:

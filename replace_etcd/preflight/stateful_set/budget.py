@@ -9,7 +9,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of, usual_budget_name
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.models.phase import PAST_THE_REMOVAL
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox

@@ -28,7 +28,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.certificates import NO_PROGRAM
-from replace_etcd.preflight.proof import disproved, not_checked
+from replace_etcd.preflight.proof import refuse_unless_removed, report_check_error
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set import controllers as who_replaces
 
@@ -45,7 +45,7 @@ async def check_image_scripts(state: PreflightState) -> None:
             await _check_entrypoint(state)
         await _check_hooks(state)
     except ReplacementError as error:
-        not_checked(state, NAME, error)
+        report_check_error(state, NAME, error)
 
 
 async def _check_entrypoint(state: PreflightState) -> None:
@@ -65,7 +65,7 @@ async def _check_entrypoint(state: PreflightState) -> None:
             " template, and fails if replace-etcd has added it"
         )
         sentence = "set the variable as an upgrade of the chart does, so that the image adds the member"
-        disproved(state, NAME, evidence, _set(state, VARIABLE, "existing", sentence))
+        refuse_unless_removed(state, NAME, evidence, _set(state, VARIABLE, "existing", sentence))
     if scripts and option(container, "start-from-snapshot") in ("yes", "true", "1"):
         evidence = (
             "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
@@ -85,7 +85,9 @@ def _switch_to_adding_by_workflow(state: PreflightState, why: str) -> bool:
         )
     except NotFound:
         way_out = _set(state, VARIABLE, "new", "set the state, so that replace-etcd adds the member")
-        disproved(state, NAME, f"nothing would add the new member: {why}, and {VARIABLE} is not set", way_out)
+        refuse_unless_removed(
+            state, NAME, f"nothing would add the new member: {why}, and {VARIABLE} is not set", way_out
+        )
         return False
     state.joins_by_itself = False
     corrected = {

@@ -5,10 +5,15 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, names_all_pods
+from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
-from replace_etcd.kubernetes.shapes.probes import described, fatal_probe, needs_sync, seconds_of
+from replace_etcd.kubernetes.shapes.probes import (
+    describe_probe,
+    fatal_probe,
+    needs_sync,
+    probe_deadline_seconds,
+)
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
@@ -83,7 +88,7 @@ async def _publishes_unready_pods(state: PreflightState, service: str) -> bool |
     cluster = state.tools.cluster
     if await cluster.permitted("get", "", SERVICE.plural, state.namespace, name=service):
         found = await cluster.get(SERVICE, service, state.namespace)
-        return found is None or (names_all_pods(found) and not is_ours_to_restore(found))
+        return found is None or (publishes_all_pods(found) and not is_ours_to_restore(found))
     pod, urls = state.pods[state.replica], state.failed_member.client_urls
     if is_ready(pod) or not pod["status"].get("podIP") or not urls:
         return None
@@ -112,11 +117,11 @@ async def _probes(state: PreflightState) -> None:
     probe = fatal_probe(container)
     size = ClusterHealth(state.statuses).database_size
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
-    if probe is None or seconds_of(container[probe]) >= needed:
+    if probe is None or probe_deadline_seconds(container[probe]) >= needed:
         state.findings.ok(name, "the probes give the new member enough time to receive its snapshot")
         return
     evidence = (
-        f"{described(container, probe)}; the snapshot of {size / 2**20:.0f} MiB may take {needed:.0f} s"
+        f"{describe_probe(container, probe)}; the snapshot of {size / 2**20:.0f} MiB may take {needed:.0f} s"
     )
     way_out = WayOut(
         sentence="remove the probe until the replacement has finished",

@@ -10,7 +10,6 @@ import re
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.stateful_set import (
-    ON_DELETE,
     has_other_revision,
     is_below,
     ordinal_of,
@@ -20,6 +19,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.shapes.pod_template import arguments, is_ready, template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.resume import is_half_done, only_the_flag_differs
 from replace_etcd.preflight.state import PreflightState

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.placement.storage import claim_problem, volume_prob
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.membership import command_for_people
-from replace_etcd.preflight.proof import disproved
+from replace_etcd.preflight.proof import refuse_unless_removed
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.new_volume import claim_being_left, claims_of
 
@@ -34,14 +34,14 @@ async def check_claims(state: PreflightState) -> None:
     if not evidence and volume is not None and state.node_ready and not volume_fits(volume, state.node):
         node = state.node["metadata"]["name"]
         evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node}"
-        disproved(state, NAME, evidence, f"restore the labels of {node}")
+        refuse_unless_removed(state, NAME, evidence, f"restore the labels of {node}")
     elif not evidence:
         state.findings.ok(NAME, f"claim {metadata['name']} is bound to {bound}")
     elif is_deleted:  # no pod can mount it, not even the utility Pod
         is_usable = state.node_ready and not of_volume
         state.findings.refuse(NAME, evidence, way_to_new_claim(state, same_volume=bound if is_usable else ""))
     else:
-        disproved(
+        refuse_unless_removed(
             state,
             NAME,
             evidence,
@@ -86,7 +86,7 @@ async def _check_other_claims(state: PreflightState) -> None:
             continue
         claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
         if claim is None and name not in created:
-            disproved(state, NAME, f"claim {name} does not exist", "create the claim")
+            refuse_unless_removed(state, NAME, f"claim {name} does not exist", "create the claim")
         elif claim is not None and (problem := claim_problem(claim)):
             # Kubernetes binds a Pending claim when its pod is scheduled, and the controller recreates a deleted claim.
             is_temporary = _is_pending(claim) or (
@@ -96,7 +96,7 @@ async def _check_other_claims(state: PreflightState) -> None:
             if is_temporary:
                 state.findings.warn(NAME, problem, way_out)
             else:
-                disproved(state, NAME, problem, way_out)
+                refuse_unless_removed(state, NAME, problem, way_out)
 
 
 def _is_pending(claim: Object) -> bool:

@@ -25,7 +25,8 @@ from replace_etcd.kubernetes.pods.wipe import (
     why_not_wiped,
     wipe_command,
 )
-from replace_etcd.models.plan import Check, ReplacementTarget, Verdict
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
 
 WIPE, FILES, ROOM = "trial of the wipe", "files that are not etcd's", "room on the volume"

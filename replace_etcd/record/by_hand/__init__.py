@@ -6,9 +6,9 @@ must not be done. The remaining steps follow, and each step can be repeated safe
 """
 
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import one_line
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
 from replace_etcd.record.by_hand.names import basics
 from replace_etcd.record.by_hand.rollback import Rollback

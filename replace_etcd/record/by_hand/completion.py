@@ -7,7 +7,6 @@ restarted and the flag must not be restored (docs/contract.md, Order of the step
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, widen_by_kubectl
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod, trial_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, utility_pod
@@ -21,6 +20,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     wipe_command,
 )
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed, pods
 from replace_etcd.record.by_hand.shell import (
     Step,

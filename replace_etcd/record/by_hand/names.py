@@ -10,8 +10,8 @@ from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD, documented_access
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import in_pod
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import Record
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.shell import (
     Step,
     command_line,

@@ -1,7 +1,8 @@
 """The manual steps that roll back a replacement before the removal (docs/contract.md, Stop and resume, 2)."""
 
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.edits.stateful_set import ON_DELETE, is_below
+from replace_etcd.kubernetes.edits.stateful_set import is_below
+from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed
 from replace_etcd.record.by_hand.shell import Step, command_line, quote
 from replace_etcd.record.by_hand.steps import Steps

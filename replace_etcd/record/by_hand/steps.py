@@ -16,8 +16,8 @@ from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
-from replace_etcd.models.plan import ReplacementTarget
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.names import names, pods
 from replace_etcd.record.by_hand.shell import (
     Step,

@@ -6,7 +6,7 @@ from collections import Counter
 
 from replace_etcd.models.request import ReplacementRequest
 from tests.robustness.explorer.actors import actors
-from tests.support.declared import ON_THE_WAY
+from tests.support.declared import FORWARD_STEPS
 from tests.support.faults.run_context import LIMITS
 from tests.support.faults.schedule import CRASHES, KINDS, STEPS, schedule_of
 
@@ -35,7 +35,7 @@ def test_every_step_of_the_product_is_a_moment() -> None:
     """A step that is not named here would never be met."""
     conditional = {"disarm_alarm_of_removed_member", "note_hold", "stand_guard", "delete_pod_of_dead_node"}
     conditional |= {"release_volume_claim", "delete_old_data"}
-    assert ON_THE_WAY - conditional <= set(STEPS)
+    assert FORWARD_STEPS - conditional <= set(STEPS)
     occurred = {moment.step for seed in SEEDS for moment, _ in schedule_of(seed).faults}
     assert set(STEPS) <= occurred
 

@@ -7,8 +7,8 @@ from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import Object
 from replace_etcd.etcd import removal
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Survivor
 from replace_etcd.models.steps import EarlierChanges, Fence, StepInput
+from replace_etcd.models.target import Survivor
 from replace_etcd.record.config_map import new_record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd

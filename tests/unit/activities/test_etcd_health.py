@@ -116,7 +116,7 @@ async def test_only_running_members_that_are_not_ready_are_queried(
 @pytest.mark.parametrize(
     ("log", "replacement", "words"),
     [
-        (FATAL % "walpb: crc mismatch", Replacement.POSSIBLE, "its log is damaged"),
+        (FATAL % "walpb: crc mismatch", Replacement.POSSIBLE, "its write-ahead log is damaged"),
         (
             FATAL % "write /var/lib/etcd/.touch: no space left on device",
             Replacement.REFUSED,
@@ -191,7 +191,7 @@ async def test_missing_permissions_are_reported() -> None:
 
 
 async def test_truncated_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(survey, "cut", lambda _: [])
+    monkeypatch.setattr(survey, "truncate_to_payload", lambda _: [])
     found = await surveyed(FakeAdminCluster())
     assert (found.etcds, found.seen) == ([], 1)
     assert found.not_seen[0].startswith("1 more are not listed, the least endangered")

@@ -102,7 +102,7 @@ FLAG = TARGET.flag.model_copy(
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the waits for conditions that never become true in these tests."""
-    monkeypatch.setattr(restart, "COSTS_NOTHING_SECONDS", 0.3)
+    monkeypatch.setattr(restart, "SAFE_TO_RESTART_SECONDS", 0.3)
     monkeypatch.setattr(survivors, "PROBE_PAUSE_SECONDS", 0.0)
 
 
@@ -113,7 +113,7 @@ async def restarted(cluster: FakeAdminCluster) -> LeftInPlace:
 
     @step(attempt=60)
     async def restarting() -> LeftInPlace:
-        return await activities._restart_if_it_costs_nothing(attempt, target, running, STATEFUL_SET)  # type: ignore[arg-type]
+        return await activities._restart_if_safe(attempt, target, running, STATEFUL_SET)  # type: ignore[arg-type]
 
     return await ActivityEnvironment().run(restarting)
 

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from activities.verification import what_is_not_healthy
+from activities.verification import health_problems
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.joining import successor_of
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, Survivor
+from replace_etcd.models.plan import Member
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.members.resume import resume_with_all_answering, resume_with_silent_member
 from replace_etcd.preflight.plan import target_of
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.activity_bench import stateful_set
+from tests.support.activity_harness import stateful_set
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
@@ -87,7 +88,7 @@ def test_new_member_that_answers_again_is_not_mistaken_for_the_removed_member(
         assert successor_of(state.members, target).id == "b2"
     else:
         health = ClusterHealth(state.statuses, members=state.members, alarms=[])
-        assert what_is_not_healthy(health, target, "b2") == []
+        assert health_problems(health, target, "b2") == []
 
 
 def status(member: Member) -> MemberStatus:

@@ -21,7 +21,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import Fence, StepInput
-from replace_etcd.preflight.pods.utility_image import look_for_image, utility_image_fields
+from replace_etcd.preflight.pods.utility_image import check_image_on_node, utility_image_fields
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.ready_pods import Cluster
@@ -112,10 +112,10 @@ def test_failed_image_pull_names_the_image_to_mirror() -> None:
     state = PreflightState(ScriptedEtcd().tools(), REQUEST.model_copy(update={"dry_run": True}), Findings())
     public = TARGET.model_copy(update={"utility_image": PUBLIC_UTILITY_IMAGE})
     state.node = {"metadata": {"name": "node-2"}, "status": {"images": []}}
-    look_for_image(state, public)
+    check_image_on_node(state, public)
     state.node["status"]["images"] = [{"names": [PUBLIC_UTILITY_IMAGE]}]
-    look_for_image(state, public)
-    look_for_image(state, TARGET)
+    check_image_on_node(state, public)
+    check_image_on_node(state, TARGET)
     warning, there = state.findings.checks
     assert (warning.verdict, there.verdict) == (Verdict.WARN, Verdict.OK)
     assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.way_out

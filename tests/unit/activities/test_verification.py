@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from activities.verification import must_have_data_of_survivors, what_is_not_healthy
+from activities.verification import health_problems, must_have_data_of_survivors
 from replace_etcd.errors import ConnectionLost, NewMemberDiffers, NotStarted, ReplacementError
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.client import EtcdClient
@@ -41,7 +41,7 @@ async def read(etcd: ScriptedEtcd) -> ClusterHealth:
 
 async def test_healthy_cluster_passes_with_nine_queries(etcd: ScriptedEtcd) -> None:
     health = await read(etcd)
-    assert what_is_not_healthy(health, TARGET, "b") == []
+    assert health_problems(health, TARGET, "b") == []
     assert (health.leader, health.raft_distance, health.database_size) == ("a", 0, 1 << 20)
     assert Counter(asked.partition(" ")[2] for asked in etcd.asked) == {
         "endpoint status": 3,
@@ -128,7 +128,7 @@ async def test_each_problem_of_the_cluster_is_reported(
     etcd: ScriptedEtcd, change: Callable[[ScriptedEtcd], None], problems: list[str]
 ) -> None:
     change(etcd)
-    assert what_is_not_healthy(await read(etcd), TARGET, "b") == problems
+    assert health_problems(await read(etcd), TARGET, "b") == problems
 
 
 async def test_new_member_is_blamed_only_if_the_survivors_agree(etcd):
@@ -146,7 +146,7 @@ async def test_new_member_is_blamed_only_if_the_survivors_agree(etcd):
 
 async def test_the_removed_member_may_not_be_listed(etcd: ScriptedEtcd) -> None:
     removed = TARGET.model_copy(update={"member_id": "a"})
-    assert what_is_not_healthy(await read(etcd), removed, "b") == ["the removed member a is listed"]
+    assert health_problems(await read(etcd), removed, "b") == ["the removed member a is listed"]
 
 
 @pytest.mark.parametrize(("error", "asked"), [(ConnectionLost("cut"), 2), (NotStarted("refused"), 1)])

@@ -17,7 +17,7 @@ from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.temporal.replacements import Attempt, attempt, progress_and_attempt
+from replace_etcd.temporal.replacements import AttemptStatus, attempt, progress_and_attempt
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 WORKFLOW_ID = "replace-etcd.user-cluster-1"
@@ -45,7 +45,7 @@ class Screen:
             Narrator(console, clock=lambda: 12.0), now=lambda: self.now, workflow_id=WORKFLOW_ID
         )
 
-    def show(self, *states: Progress | None, attempt: Attempt | None = None) -> str:
+    def show(self, *states: Progress | None, attempt: AttemptStatus | None = None) -> str:
         with self.view:
             for state in states:
                 self.view.update(state, attempt)
@@ -67,9 +67,9 @@ async def test_idle_worker_is_not_reported_busy_during_the_retry_backoff() -> No
     running = Progress(phase=Phase.DRAINING, current="drain_node")
     pending = PendingActivityInfo(activity_type=ActivityType(name="drain_node"), attempt=2)
     described: Any = SimpleNamespace(raw_description=SimpleNamespace(pending_activities=[pending]))
-    assert await attempt(described, running) == Attempt(2, words="no worker has begun it yet")
+    assert await attempt(described, running) == AttemptStatus(2, words="no worker has begun it yet")
     pending.next_attempt_schedule_time.GetCurrentTime()
-    assert await attempt(described, running) == Attempt(2, words="waits for its next attempt")
+    assert await attempt(described, running) == AttemptStatus(2, words="waits for its next attempt")
 
 
 async def test_attempt_that_begins_during_the_query_is_reported() -> None:
@@ -89,7 +89,7 @@ async def test_attempt_that_begins_during_the_query_is_reported() -> None:
 
     run: Any = Run()
     _, attempt = await progress_and_attempt(run)
-    assert attempt == Attempt(2, heard_at=pending.last_started_time.ToDatetime(UTC))
+    assert attempt == AttemptStatus(2, heard_at=pending.last_started_time.ToDatetime(UTC))
 
 
 def test_a_step_that_failed_says_why() -> None:
@@ -106,7 +106,7 @@ def test_slow_step_is_printed_with_its_last_error() -> None:
     screen.now = START + timedelta(seconds=2)
     assert screen.show(running) == ""
     screen.now = START + timedelta(seconds=9)
-    printed = screen.show(running, running, attempt=Attempt(3, "429"))
+    printed = screen.show(running, running, attempt=AttemptStatus(3, "429"))
     assert printed.count("drain_node (9 s so far)  attempt 3, last error: 429") == 1
 
 
@@ -163,7 +163,7 @@ def test_last_heartbeat_is_shown_with_its_progress_and_age() -> None:
     screen = Screen(terminal=True)
     screen.now = START + timedelta(seconds=20)
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
-    attempt = Attempt(1, "", "2 of 5 pods gone", START + timedelta(seconds=8))
+    attempt = AttemptStatus(1, "", "2 of 5 pods gone", START + timedelta(seconds=8))
     printed = screen.show(running, attempt=attempt)
     assert "2 of 5 pods gone" in printed
     assert "last heartbeat 12 s ago" in printed
@@ -175,7 +175,7 @@ def test_log_does_not_get_a_line_for_every_heartbeat() -> None:
     with screen.view:
         for second in range(17):
             screen.now = START + timedelta(seconds=second)
-            screen.view.update(running, Attempt(1, words=f"{100 - second} behind"))
+            screen.view.update(running, AttemptStatus(1, words=f"{100 - second} behind"))
     lines = screen.file.getvalue().splitlines()
     assert [line.split()[-2:] for line in lines] == [["95", "behind"], ["90", "behind"], ["85", "behind"]]
 

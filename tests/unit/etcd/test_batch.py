@@ -12,7 +12,7 @@ from replace_etcd.etcd.batch import END, in_one_command, split_results
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 from tests.support.recheck import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
 
@@ -37,7 +37,7 @@ def test_batch_stops_at_the_first_failure() -> None:
 async def test_image_without_a_shell_gets_one_exec_for_each_command() -> None:
     etcd = ScriptedEtcd()
     tools = etcd.tools()
-    client = await EtcdClient(tools).having_asked(TARGET, {"kube-etcd-0": [ENDPOINT_STATUS, MEMBER_LIST]})
+    client = await EtcdClient(tools).prefetch(TARGET, {"kube-etcd-0": [ENDPOINT_STATUS, MEMBER_LIST]})
     assert tools.without_shell == {TARGET.user_cluster}
     await client.status(TARGET, "kube-etcd-0")
     await client.members_by(TARGET, "kube-etcd-0")

@@ -12,8 +12,9 @@ from replace_etcd.etcd import client_pod, removal
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.client_pod import client_pod_name
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Survivor, Verdict
+from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.credentials.root_identity import (
     check_client_secret,
     choose_client_endpoint,
@@ -178,10 +179,10 @@ async def test_client_secret_is_detected_or_configured_or_the_check_refuses(
 @pytest.mark.parametrize(
     ("chosen", "secret", "said"),
     [
-        ("one", "one", "a Pod with Secret one"),
-        ("kube-etcd-root", "kube-etcd-root", "a Pod with Secret kube-etcd-root"),
-        (None, "", "choose one with --client-secret: one, kube-etcd-root"),
-        ("other", "", "may not mount Secret other, only one, kube-etcd-root"),
+        ("one", "one", "a client Pod with Secret one"),
+        ("kube-etcd-root", "kube-etcd-root", "a client Pod with Secret kube-etcd-root"),
+        (None, "", "credentials with --client-secret: one, kube-etcd-root"),
+        ("other", "", "may not mount Secret other; allowed Secrets: one, kube-etcd-root"),
     ],
 )
 async def test_the_request_chooses_among_the_secrets_of_the_settings(

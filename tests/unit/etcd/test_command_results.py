@@ -14,8 +14,8 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.command_results import OutcomeKind, kind_of, words_of
-from replace_etcd.preflight.credentials.etcd_access import OTHERWISE, way_out
+from replace_etcd.etcd.command_results import OutcomeKind, error_message, kind_of
+from replace_etcd.preflight.credentials.etcd_access import DEFAULT_REMEDY, way_out
 
 FAILED, NOT_REACHABLE, UNKNOWN = OutcomeKind.FAILED, OutcomeKind.NOT_REACHABLE, OutcomeKind.UNKNOWN
 TIMED_OUT = "Failed to get the status of endpoint https://127.0.0.1:2379 (context deadline exceeded)"
@@ -62,7 +62,7 @@ NAMES = "x509: certificate is valid for kube-etcd-0, not 127.0.0.1"
             "open /c/etcd.crt",
             "CERTIFICATE_FILE",
         ),
-        (SHADOWED, FAILED, "command-line flag: ETCDCTL_CERT", OTHERWISE),
+        (SHADOWED, FAILED, "command-line flag: ETCDCTL_CERT", DEFAULT_REMEDY),
     ],
 )
 def test_client_error_is_distinguished_from_an_unresponsive_member(output, kind, message, remedy):
@@ -84,13 +84,13 @@ RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pod
         (
             NotStarted('exec was refused with 400: admission webhook "x" denied the request'),
             FAILED,
-            "admit exec",
+            "allow exec",
         ),
         (NotStarted("exec was refused with 403: <html>Proxy</html>"), FAILED, "WebSockets"),
         (Forbidden(403, "Forbidden", RIGHT), FAILED, "deploy/kubernetes/rbac.yaml"),
         (ConnectionLost('(exec was refused with 500: container not found ("etcd"))'), NOT_REACHABLE, ""),
         (ConnectionLost("Hostname mismatch, certificate is not valid for 'x'"), UNKNOWN, "tls-server-name"),
-        (Unreachable("GET /api: no answer"), UNKNOWN, OTHERWISE),
+        (Unreachable("GET /api: no answer"), UNKNOWN, DEFAULT_REMEDY),
     ],
 )
 def test_exec_errors_are_classified_and_have_a_remedy(
@@ -101,4 +101,4 @@ def test_exec_errors_are_classified_and_have_a_remedy(
 
 
 def test_plain_error_message_is_kept():
-    assert words_of("  Error: etcdserver: permission denied\n") == "Error: etcdserver: permission denied"
+    assert error_message("  Error: etcdserver: permission denied\n") == "Error: etcdserver: permission denied"

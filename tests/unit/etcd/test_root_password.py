@@ -9,7 +9,7 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import Object
-from replace_etcd.etcd.command_results import words_of
+from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.request import ReplacementRequest
@@ -82,7 +82,7 @@ def test_the_containers_own_password_is_used(etcd: Path) -> None:
     for variables, expected in cases:
         access, *_ = accesses(container(**variables), Settings(), "space")
         answer = run(etcd, *etcdctl(USER_LIST, access, endpoint=ENDPOINT, seconds=30), **variables)
-        said = answer.stdout.strip() or words_of(answer.stderr)
+        said = answer.stdout.strip() or error_message(answer.stderr)
         assert expected in said, (variables, said)
     assert "etcdctl user passwd" in way_out([said]), "a wrong password is reported with its remedy"
 

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     with_existing,
 )
 from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand, option
-from replace_etcd.models.plan import FlagPlace
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.members.resume import is_half_done, original_flag
 from replace_etcd.preflight.state import Findings, PreflightState

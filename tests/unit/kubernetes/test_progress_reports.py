@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.cluster import Eviction
-from replace_etcd.etcd.joining import how_far
+from replace_etcd.etcd.joining import describe_lag
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import Drain
 from replace_etcd.settings import Settings
@@ -75,6 +75,6 @@ async def test_a_drain_reports_how_many_pods_are_gone_and_the_state_of_the_other
 
 def test_a_learner_reports_how_far_behind_it_is() -> None:
     assert (
-        how_far(status_of("b2", 4200, 4300), status_of("a0", 5390, 5400))
+        describe_lag(status_of("b2", 4200, 4300), status_of("a0", 5390, 5400))
         == "learner at raft index 4200 of 5400, 1200 behind"
     )

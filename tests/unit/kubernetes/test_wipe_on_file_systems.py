@@ -175,7 +175,7 @@ async def test_free_space_check_counts_freed_bytes_and_lists_remaining_files(vol
     room = (await checks(volume, larger))[ROOM]
     assert room.verdict == "refuse"
     assert "has 170.0 MiB of 200.0 MiB free" in room.evidence
-    assert "these stay on the volume: export.tar (30.0 MiB)" in room.evidence
+    assert "these files stay on the volume: export.tar (30.0 MiB)" in room.evidence
     assert (await checks(volume, target.model_copy(update={"keeps_old_data": True})))[
         ROOM
     ].verdict == "refuse"

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.models.failed_replicas import digest
-from replace_etcd.models.plan import ReplacementTarget
+from replace_etcd.models.target import ReplacementTarget
 
 REQUIRED: dict[str, Any] = {
     "user_cluster": "user-cluster-1",

@@ -5,7 +5,8 @@ import pytest
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl, reachable_urls
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
-from replace_etcd.models.plan import EtcdctlAccess, Member
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.credentials.etcd_access import other_accesses, way_out
 from replace_etcd.settings import Settings
 

@@ -170,7 +170,9 @@ async def test_an_etcd_with_one_member_is_refused_with_the_reason() -> None:
     )
 
 
-@pytest.mark.parametrize(("may_list", "more"), [(True, ", but etcd in kamaji-etcd (Kamaji)"), (False, "")])
+@pytest.mark.parametrize(
+    ("may_list", "more"), [(True, ", but etcd runs in kamaji-etcd (Kamaji)"), (False, "")]
+)
 async def test_refusal_for_a_missing_stateful_set_lists_the_existing_ones(may_list: bool, more: str) -> None:
     check = await refusal(stateful_sets.KAMAJI, may_list=may_list, named="mine")
     assert check.evidence == f"there is no StatefulSet tenant/mine{more}"
@@ -178,7 +180,7 @@ async def test_refusal_for_a_missing_stateful_set_lists_the_existing_ones(may_li
 
 async def test_request_must_name_the_stateful_set_if_there_are_several() -> None:
     check = await refusal(stateful_sets.KAMAJI, stateful_sets.stateful_set("db"))
-    assert check.evidence.endswith("but etcd in kamaji-etcd (Kamaji), db")
+    assert check.evidence.endswith("but etcd runs in kamaji-etcd (Kamaji), db")
     assert "--stateful-set" in check.way_out
 
 

@@ -18,11 +18,12 @@ from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Resume, Survivor, Verdict
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Resume, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
+from replace_etcd.models.target import Survivor
 from replace_etcd.preflight import etcd as preflight_etcd
 from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
 from replace_etcd.preflight.members.survivors import check_alarms
@@ -137,7 +138,7 @@ async def test_missing_pod_is_refused_with_the_reason_why_it_was_not_created(
     (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
     why = "could not create it at 2026-01-01T03:07:00Z: not tonight"
     assert (why if may_list_events else "describe statefulset kube-etcd") in check.evidence
-    assert check.way_out.startswith("repair that")
+    assert check.way_out.startswith("fix the cause")
 
 
 async def test_time_of_the_first_unanswered_query_is_recorded() -> None:

@@ -6,9 +6,10 @@ from typing import Any, cast
 import pytest
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
-from replace_etcd.kubernetes.shapes.probes import fatal_probe, seconds_of
-from replace_etcd.models.plan import Check, Member, Survivor, Verdict
+from replace_etcd.kubernetes.shapes.probes import fatal_probe, probe_deadline_seconds
+from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.stateful_set.new_member import check_new_member, service_of
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
@@ -147,7 +148,7 @@ def test_which_probe_restarts_a_member_that_is_not_in_sync(probes: Object, fatal
 
 async def test_time_that_a_probe_must_allow_grows_with_the_database_size() -> None:
     probe = {**HEALTH, "periodSeconds": 5, "failureThreshold": 12, "initialDelaySeconds": 5}
-    assert seconds_of(probe) == 65
+    assert probe_deadline_seconds(probe) == 65
     assert (await run_checks({"livenessProbe": probe}))["probes of new pods"].verdict is OK
     check = (await run_checks({"livenessProbe": probe}, megabytes=2000))["probes of new pods"]
     assert check.verdict is WARN

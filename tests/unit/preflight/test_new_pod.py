@@ -13,8 +13,9 @@ from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, Resume, Survivor, Verdict
+from replace_etcd.models.plan import Member, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.pods.new_pod import check_new_pod
 from replace_etcd.preflight.state import Findings, PreflightState

@@ -10,10 +10,12 @@ from hypothesis import given
 from hypothesis import settings as examples
 from hypothesis import strategies as st
 
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
-from replace_etcd.models.plan import Backup, FlagPlace, ReplacementTarget
+from replace_etcd.models.plan import Backup
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support.needs import NEEDS

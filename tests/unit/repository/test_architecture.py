@@ -9,7 +9,7 @@ from pathlib import Path
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, SHAPES
 
 ROOT = Path(__file__).parents[3]
-OF_THE_LAB = ("replace_etcd/cli/demo", "replace_etcd/cli/options.py")
+OF_THE_LAB = ("replace_etcd/cli/commands/demo", "replace_etcd/cli/options.py")
 """The demo and `lab up` select the lab's shapes by product name."""
 
 

@@ -17,7 +17,7 @@ from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import search_attributes, service
 from replace_etcd.temporal.task_queues import waits_of
-from tests.support.declared import ON_THE_WAY
+from tests.support.declared import FORWARD_STEPS
 from tests.support.documents import DOCUMENTS, ROOT, page, quoted, rows, section
 from workflows.engine.report import ERROR_TYPES
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
@@ -101,7 +101,7 @@ class TestPages:
     def test_the_table_from_the_runbook_names_every_step_and_no_other(self) -> None:
         table = [name for row in rows(section(page("runbook"), "Steps")) for name in quoted(row[-1])]
         named = {name for name in table if re.fullmatch(r"[a-z]+(_[a-z]+)+|preflight", name)}
-        assert named == ON_THE_WAY
+        assert named == FORWARD_STEPS
 
     def test_the_fields_of_the_input(self) -> None:
         documented = [name for row in rows(section(page("start"), "The input")) for name in quoted(row[0])]

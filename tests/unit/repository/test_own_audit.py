@@ -9,25 +9,25 @@ import pytest
 
 from lab.processes import Component
 from replace_etcd.settings import Settings
-from tests.support.faults import room, system
-from tests.support.scene import worker_of
+from tests.support.faults.workers import instrumented_worker, matrix_worker
+from tests.support.product import worker_of
 
 ANY: Any = SimpleNamespace(address="127.0.0.1:1", url="http://127.0.0.1:1", kubeconfig="kubeconfig")
 
 
-def of_the_room(directory: Path) -> Component:
-    return room.worker(directory, "queue", ANY, ANY, hurry=False)
+def of_the_fault_matrix(directory: Path) -> Component:
+    return matrix_worker(directory, "queue", ANY, ANY, hurry=False)
 
 
-def of_a_scene(directory: Path) -> Component:
+def of_the_product_harness(directory: Path) -> Component:
     return worker_of(ANY, ANY, directory, {})
 
 
 def of_the_explorer(directory: Path) -> Component:
-    return system.worker(0, ANY, ANY, directory)
+    return instrumented_worker(directory, "worker", ANY, ANY)
 
 
-@pytest.mark.parametrize("worker", [of_the_room, of_a_scene, of_the_explorer])
+@pytest.mark.parametrize("worker", [of_the_fault_matrix, of_the_product_harness, of_the_explorer])
 async def test_a_worker_keeps_its_audit_in_its_own_directory(
     worker: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,12 +9,12 @@ import pytest
 from replace_etcd.kubernetes.pods.member_pods import _read_pod
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyRequest
 from replace_etcd.survey.conclusions import (
-    by_danger,
     can_be_asked,
-    cut,
     forecast_replacement,
-    is_asked_for,
+    matches_filters,
     member_of,
+    truncate_to_payload,
+    urgency_key,
     with_other_revision,
 )
 
@@ -127,7 +127,7 @@ def test_failed_and_node_filters_select_clusters() -> None:
         ({"node": "elsewhere"}, []),
     ]:
         request = SurveyRequest(**filters)
-        assert [one.namespace for one in (healthy, failed) if is_asked_for(one, request)] == wanted
+        assert [one.namespace for one in (healthy, failed) if matches_filters(one, request)] == wanted
 
 
 def test_most_endangered_clusters_come_first_and_survive_truncation() -> None:
@@ -137,7 +137,7 @@ def test_most_endangered_clusters_come_first_and_survive_truncation() -> None:
         etcd("one-of-three", READY, FAILED, READY),
         etcd("lost", READY, FAILED, FAILED),
     ]
-    etcds.sort(key=by_danger)
+    etcds.sort(key=urgency_key)
     assert [one.namespace for one in etcds] == ["lost", "one-of-three", "one-of-five", "healthy"]
-    assert cut(etcds) == etcds
-    assert cut(etcds, most_bytes=len(etcds[0].model_dump_json()) + 10) == etcds[:1]
+    assert truncate_to_payload(etcds) == etcds
+    assert truncate_to_payload(etcds, most_bytes=len(etcds[0].model_dump_json()) + 10) == etcds[:1]

@@ -6,7 +6,7 @@ from pydantic import ValidationError
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.admin_clusters import is_of_another
+from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.service import schedule_id
 
@@ -54,4 +54,6 @@ def test_janitor_completes_the_audit_only_for_its_own_admin_cluster(
     workflow_id: str, owners: list[str]
 ) -> None:
     all_of_them = ("", "berlin", "paris")
-    assert [each for each in all_of_them if not is_of_another(each, workflow_id, "one")] == owners
+    assert [
+        each for each in all_of_them if not belongs_to_another_admin_cluster(each, workflow_id, "one")
+    ] == owners
