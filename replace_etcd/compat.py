@@ -1,17 +1,14 @@
-"""Every name of an earlier release that has changed since: modules, classes, methods and fields.
+"""Every name of an earlier release that has changed since: modules, classes, functions, members and keywords.
 
-No other module knows these names, and the product itself never uses them. `replace_etcd/__init__.py` installs an import
-hook that adds them to a module right after the module is loaded. tests/compatibility/README.md says what is public.
+No other module knows these names, and the product itself never uses them. tests/compatibility/README.md says which
+names are public. This module is imported with the package, so it imports other modules only when an old method runs.
 """
 
-import functools
-import sys
-from collections.abc import Callable, Sequence
+from contextlib import suppress
 from importlib import import_module
-from importlib.abc import Loader, MetaPathFinder
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from types import ModuleType
 from typing import Any
+
+from replace_etcd.runtime.aliases import Member, OldNames, ReleasedModules
 
 MOVED = {
     "activities.announcing": "replace_etcd.record.events",
@@ -40,38 +37,73 @@ MOVED = {
     "activities.step": "replace_etcd.step replace_etcd.toolbox",
     "activities.survey": "activities.etcd_health",
     "activities.survivors": "replace_etcd.etcd.survivors",
+    "replace_etcd.answers": "replace_etcd.temporal.answer_commands",
+    "replace_etcd.api.answering": "replace_etcd.api.answer_routes",
     "replace_etcd.api.answers": "replace_etcd.api.answer_routes",
+    "replace_etcd.api.calling": "replace_etcd.api.authentication",
+    "replace_etcd.api.gate": "replace_etcd.api.middleware replace_etcd.api.authentication",
+    "replace_etcd.api.health": "replace_etcd.api.probes",
+    "replace_etcd.api.limits": "replace_etcd.api.rate_limits",
+    "replace_etcd.api.reading": "replace_etcd.api.state replace_etcd.api.lookup",
+    "replace_etcd.api.serve": "replace_etcd.api.server",
+    "replace_etcd.api.starting": "replace_etcd.api.idempotent_start",
+    "replace_etcd.audit.importing": "replace_etcd.audit.history_import",
     "replace_etcd.backoff": "replace_etcd.runtime.backoff",
+    "replace_etcd.by_hand": "replace_etcd.record.by_hand",
+    "replace_etcd.by_hand.names": "replace_etcd.record.by_hand.names",
+    "replace_etcd.by_hand.shell": "replace_etcd.record.by_hand.shell",
+    "replace_etcd.by_hand.steps": "replace_etcd.record.by_hand.steps",
+    "replace_etcd.by_hand.way_back": "replace_etcd.record.by_hand.rollback",
+    "replace_etcd.by_hand.way_forward": "replace_etcd.record.by_hand.completion",
     "replace_etcd.certificates": "replace_etcd.runtime.certificates",
+    "replace_etcd.cli.answering": "replace_etcd.cli.commands.answer",
     "replace_etcd.cli.answers": "replace_etcd.cli.commands.answer",
     "replace_etcd.cli.api": "replace_etcd.cli.commands.api",
+    "replace_etcd.cli.api_commands": "replace_etcd.cli.commands.api",
     "replace_etcd.cli.ask_worker": "replace_etcd.cli.connection",
     "replace_etcd.cli.audit": "replace_etcd.cli.commands.audit",
+    "replace_etcd.cli.audit_commands": "replace_etcd.cli.commands.audit",
     "replace_etcd.cli.commands.audit_tables": "replace_etcd.cli.render.audit",
     "replace_etcd.cli.commands.follow": "replace_etcd.cli.follow",
     "replace_etcd.cli.commands.start_failed": "replace_etcd.cli.commands.start",
+    "replace_etcd.cli.completing": "replace_etcd.cli.completion",
     "replace_etcd.cli.demo": "replace_etcd.cli.commands.demo",
     "replace_etcd.cli.demo.play": "replace_etcd.cli.commands.demo.run",
     "replace_etcd.cli.demo.report": "replace_etcd.cli.commands.demo.report",
+    "replace_etcd.cli.demo.stage": "replace_etcd.cli.commands.demo.system",
     "replace_etcd.cli.demo.system": "replace_etcd.cli.commands.demo.system",
     "replace_etcd.cli.demo.worker": "replace_etcd.cli.commands.demo.worker",
+    "replace_etcd.cli.examining": "replace_etcd.cli.commands.doctor",
     "replace_etcd.cli.json_output": "replace_etcd.cli.render.json_output",
     "replace_etcd.cli.lab": "replace_etcd.cli.commands.lab",
+    "replace_etcd.cli.lab_commands": "replace_etcd.cli.commands.lab",
     "replace_etcd.cli.lab_extra": "replace_etcd.cli.commands.lab",
+    "replace_etcd.cli.listing": "replace_etcd.cli.commands.list",
+    "replace_etcd.cli.looking": "replace_etcd.cli.commands.status",
     "replace_etcd.cli.outage": "replace_etcd.cli.connection",
+    "replace_etcd.cli.panels": "replace_etcd.cli.render.help",
     "replace_etcd.cli.plain_help": "replace_etcd.cli.render.help",
     "replace_etcd.cli.plan_view": "replace_etcd.cli.render.plan",
+    "replace_etcd.cli.replacement": "replace_etcd.cli.commands.start",
     "replace_etcd.cli.running": "replace_etcd.cli.exits",
+    "replace_etcd.cli.runs": "replace_etcd.cli.commands.status",
+    "replace_etcd.cli.showing": "replace_etcd.cli.render.replacements",
     "replace_etcd.cli.start": "replace_etcd.cli.commands.start replace_etcd.cli.commands.take_over",
     "replace_etcd.cli.status": (
-        "replace_etcd.cli.commands.status replace_etcd.cli.commands.list replace_etcd.cli.commands.doctor"
-        " replace_etcd.cli.commands.discover replace_etcd.cli.commands.survey"
+        "replace_etcd.cli.commands.status"
+        " replace_etcd.cli.commands.list"
+        " replace_etcd.cli.commands.doctor"
+        " replace_etcd.cli.commands.discover"
+        " replace_etcd.cli.commands.survey"
     ),
     "replace_etcd.cli.tables": "replace_etcd.cli.render.replacements",
+    "replace_etcd.cli.taking_over": "replace_etcd.cli.commands.take_over",
     "replace_etcd.cli.temporal_options": "replace_etcd.cli.options",
     "replace_etcd.cli.views": "replace_etcd.cli.render.progress",
+    "replace_etcd.etcd": "replace_etcd.etcd.etcdctl",
     "replace_etcd.etcd.answers": "replace_etcd.etcd.command_results",
     "replace_etcd.etcd.at_once": "replace_etcd.etcd.batch",
+    "replace_etcd.field_owners": "replace_etcd.kubernetes.edits.field_owners",
     "replace_etcd.file_stamp": "replace_etcd.runtime.file_stamp",
     "replace_etcd.gather": "replace_etcd.runtime.gather",
     "replace_etcd.kubernetes.admin_access": "replace_etcd.kubernetes.client.admin_access",
@@ -116,16 +148,22 @@ MOVED = {
     "replace_etcd.kubernetes.utility_pod": "replace_etcd.kubernetes.pods.utility_pod",
     "replace_etcd.kubernetes.variables": "replace_etcd.kubernetes.shapes.variables",
     "replace_etcd.kubernetes.websocket": "replace_etcd.kubernetes.client.websocket",
+    "replace_etcd.kubernetes_answers": "replace_etcd.kubernetes.client.responses",
+    "replace_etcd.kubernetes_cluster": "replace_etcd.kubernetes.client.admin_cluster",
+    "replace_etcd.leaving": "replace_etcd.runtime.process",
     "replace_etcd.logs": "replace_etcd.runtime.logs",
     "replace_etcd.models.diagnosis": "replace_etcd.models.doctor",
     "replace_etcd.models.orders": "replace_etcd.models.steps",
     "replace_etcd.models.plan": "replace_etcd.models.target",
     "replace_etcd.models.restoring": "replace_etcd.models.janitor",
+    "replace_etcd.narration": "replace_etcd.temporal.details",
     "replace_etcd.node_list": "replace_etcd.runtime.node_list",
+    "replace_etcd.pod_template": "replace_etcd.kubernetes.shapes.pod_template",
     "replace_etcd.preflight.access": "replace_etcd.preflight.credentials.etcd_access",
     "replace_etcd.preflight.budget": "replace_etcd.preflight.stateful_set.budget",
     "replace_etcd.preflight.certificates": "replace_etcd.preflight.credentials.certificates",
     "replace_etcd.preflight.client_pod": "replace_etcd.preflight.credentials.root_identity",
+    "replace_etcd.preflight.commands": "replace_etcd.kubernetes.kubectl_commands",
     "replace_etcd.preflight.drain": "replace_etcd.preflight.pods.drain",
     "replace_etcd.preflight.etcd_start": "replace_etcd.preflight.stateful_set.etcd_start",
     "replace_etcd.preflight.failed_member": "replace_etcd.preflight.members.failed_member",
@@ -149,10 +187,21 @@ MOVED = {
     "replace_etcd.preflight.which_etcd": "replace_etcd.preflight.stateful_set.lookup",
     "replace_etcd.preflight.who_replaces": "replace_etcd.preflight.stateful_set.controllers",
     "replace_etcd.process": "replace_etcd.runtime.process",
-    "replace_etcd.released_modules": "replace_etcd.compat",
+    "replace_etcd.quorum": "replace_etcd.etcd.quorum",
+    "replace_etcd.receivers": "replace_etcd.audit.receivers",
+    "replace_etcd.released_modules": "replace_etcd.compat replace_etcd.runtime.aliases",
+    "replace_etcd.replacements": "replace_etcd.temporal.replacements",
+    "replace_etcd.runs": "replace_etcd.temporal.runs",
+    "replace_etcd.scheduling": "replace_etcd.kubernetes.placement.scheduling",
+    "replace_etcd.search_attributes": "replace_etcd.temporal.search_attributes",
+    "replace_etcd.snapshot": "replace_etcd.snapshot.file",
+    "replace_etcd.task_queues": "replace_etcd.temporal.task_queues",
+    "replace_etcd.temporal": "replace_etcd.temporal.service replace_etcd.temporal.described_runs",
     "replace_etcd.temporal.answers": "replace_etcd.temporal.answer_commands",
     "replace_etcd.temporal.questions": "replace_etcd.temporal.worker_queries",
     "replace_etcd.token_bucket": "replace_etcd.runtime.token_bucket",
+    "replace_etcd.user_cluster": "replace_etcd.kubernetes.shapes.user_cluster",
+    "replace_etcd.utility_pod": "replace_etcd.kubernetes.pods.utility_pod",
     "replace_etcd.worker_probe": "replace_etcd.runtime.worker_probe",
     "workflows.chronicle": "workflows.engine.audit",
     "workflows.conversation": "workflows.engine.questions",
@@ -170,8 +219,11 @@ MOVED = {
 """For a released module, the modules that have its contents today, separated by spaces."""
 
 RENAMED = {
-    "replace_etcd.runtime.logs": {"LoggedError": "ReplacementError"},
-    "replace_etcd.api.alert_repetitions": {"Repetitions": "AlertResultCache"},
+    "activities.verification": {"what_is_not_healthy": "health_problems"},
+    "replace_etcd.api.alert_repetitions": {
+        "Repetitions": "AlertResultCache",
+        "repetitions_in": "result_cache_of",
+    },
     "replace_etcd.api.alertmanager": {"AlertsActed": "AlertResults", "Incident": "UserClusterAlerts"},
     "replace_etcd.api.alerts": {"Acted": "AlertResult"},
     "replace_etcd.api.answer_routes": {
@@ -181,8 +233,11 @@ RENAMED = {
         "Answered": "AnswerResponse",
     },
     "replace_etcd.api.etcd_cluster_routes": {"Listing": "SurveyQuery"},
+    "replace_etcd.api.gate": {"Gate": "ApiMiddleware"},
+    "replace_etcd.api.health": {"Health": "ReadinessCheck"},
     "replace_etcd.api.idempotent_start": {"AlreadyRuns": "AlreadyRunningProblem", "Started": "StartResult"},
-    "replace_etcd.api.lookup": {"Found": "FoundRun"},
+    "replace_etcd.api.limits": {"Rate": "RateLimits"},
+    "replace_etcd.api.lookup": {"Found": "FoundRun", "find_story": "find_details"},
     "replace_etcd.api.pagerduty": {
         "Delivery": "PagerDutyWebhook",
         "Event": "PagerDutyEvent",
@@ -192,11 +247,55 @@ RENAMED = {
     "replace_etcd.api.replacement_routes": {"Begun": "StartResponse", "Listing": "ListQuery"},
     "replace_etcd.api.state": {"Replacement": "ReplacementState"},
     "replace_etcd.audit.idempotency": {"Remembered": "KeyEntry"},
+    "replace_etcd.audit.importing": {"NoHistory": "InvalidHistory"},
     "replace_etcd.audit.log": {"Delivery": "DeliveryResult"},
     "replace_etcd.audit.store": {"Remembered": "KeyEntry"},
-    "replace_etcd.audit.views": {"Story": "ReplacementDetails"},
+    "replace_etcd.audit.views": {"Story": "ReplacementDetails", "story_of": "details_of"},
     "replace_etcd.audit.year": {"Repeated": "RepeatedReplacement"},
+    "replace_etcd.by_hand.way_back": {"WayBack": "Rollback"},
+    "replace_etcd.by_hand.way_forward": {"WayForward": "Completion"},
+    "replace_etcd.cli.audit": {"Wanted": "replace_etcd.audit.views.Filters"},
+    "replace_etcd.cli.commands.audit": {"migrate_schema": "migrate"},
+    "replace_etcd.cli.commands.audit_tables": {"print_story": "print_details"},
+    "replace_etcd.cli.commands.follow": {"report": "report_ending"},
+    "replace_etcd.cli.demo.play": {"Scene": "DemoOptions"},
+    "replace_etcd.cli.demo.stage": {"Stage": "DemoSystem"},
+    "replace_etcd.cli.lab_extra": {"load": "require_lab"},
+    "replace_etcd.cli.listing": {"Wanted": "Filters"},
+    "replace_etcd.cli.outage": {"outlast": "retry_during_outage"},
+    "replace_etcd.cli.running": {"run": "run_command"},
+    "replace_etcd.errors": {
+        "CutOff": "ConnectionLost",
+        "Moved": "PreconditionFailed",
+        "MoreToPutBack": "EarlierChangesUnknown",
+        "LATE": "ALWAYS_FINAL",
+    },
+    "replace_etcd.etcd.answers": {"words_of": "error_message"},
+    "replace_etcd.etcd.at_once": {"answers_in": "split_results"},
     "replace_etcd.etcd.command_results": {"Answer": "CommandOutcome", "AnswerKind": "OutcomeKind"},
+    "replace_etcd.etcd.etcdctl": {"who_answered": "answering_member_id"},
+    "replace_etcd.etcd.health": {"having_asked_and_hashed": "prefetch_with_hashes"},
+    "replace_etcd.etcd.joining": {"how_far": "describe_lag"},
+    "replace_etcd.etcd.keyspace": {"hash_like": "hash_at_revision_of"},
+    "replace_etcd.etcd.removal": {"find_out": "determine_outcome"},
+    "replace_etcd.kubernetes.connecting": {"in_words": "explain_connection_errors"},
+    "replace_etcd.kubernetes.flag_copy": {
+        "keep_copy": "ensure_flag_copy",
+        "give_up_copy": "release_flag_copy",
+    },
+    "replace_etcd.kubernetes.headless_service": {
+        "names_all_pods": "publishes_all_pods",
+        "name_all_pods": "publish_all_pods",
+        "name_ready_pods": "restore_headless_service",
+    },
+    "replace_etcd.kubernetes.probes": {"seconds_of": "probe_deadline_seconds", "described": "describe_probe"},
+    "replace_etcd.kubernetes.sessions": {"session_by": "create_session"},
+    "replace_etcd.kubernetes.stateful_set": {
+        "must_be_pinned": "must_match_target",
+        "flag_back": "flag_restoring_patch",
+        "strategy_back": "strategy_restoring_patch",
+    },
+    "replace_etcd.logs": {"LoggedError": "temporalio.exceptions.ApplicationError"},
     "replace_etcd.models.discovery": {"Discovered": "DiscoveryResult", "WayBack": "JoinMethod"},
     "replace_etcd.models.doctor": {
         "DiagnosisRequest": "DoctorRequest",
@@ -210,7 +309,7 @@ RENAMED = {
         "Verdict": "JanitorAction",
     },
     "replace_etcd.models.notice": {"Asks": "WaitReason"},
-    "replace_etcd.models.target": {"Pins": "ReplacementTarget"},
+    "replace_etcd.models.request": {"Word": "SignedReason"},
     "replace_etcd.models.steps": {
         "Order": "StepInput",
         "PdbOrder": "BudgetInput",
@@ -234,10 +333,30 @@ RENAMED = {
         "Preflighted": "PreflightResult",
     },
     "replace_etcd.models.survey": {"Surveyed": "SurveyResult"},
-    "replace_etcd.preflight.state": {"Looks": "PreflightState"},
-    "replace_etcd.survey.many_etcds": {"OneSurvey": "EtcdSurvey"},
+    "replace_etcd.models.target": {"Pins": "ReplacementTarget"},
     "replace_etcd.monitoring.etcd_clusters": {"EtcdClusters": "EtcdClusterMetrics"},
     "replace_etcd.monitoring.replacements": {"Replacements": "ReplacementMetrics"},
+    "replace_etcd.preflight.access": {"by_another_endpoint": "try_other_accesses"},
+    "replace_etcd.preflight.certificates": {"needed_for": "required_validity"},
+    "replace_etcd.preflight.failed_member": {"listing": "describe_members"},
+    "replace_etcd.preflight.placement": {"renewed": "describe_lease"},
+    "replace_etcd.preflight.plan": {"pins_of": "target_of"},
+    "replace_etcd.preflight.recheck": {
+        "changes_for_good": "permanent_changes",
+        "is_known": "is_planned_new_member",
+    },
+    "replace_etcd.preflight.state": {"Looks": "PreflightState"},
+    "replace_etcd.preflight.survey": {
+        "is_asked_for": "matches_filters",
+        "by_danger": "urgency_key",
+        "cut": "truncate_to_payload",
+    },
+    "replace_etcd.process": {"leave_with": "run_and_exit"},
+    "replace_etcd.record.config_map": {"pinned_fields": "target_fields"},
+    "replace_etcd.record.events": {"is_news": "deserves_event"},
+    "replace_etcd.snapshot.on_worker": {"Arrival": "Transfer", "Arrivals": "Transfers"},
+    "replace_etcd.survey.many_etcds": {"OneSurvey": "EtcdSurvey"},
+    "replace_etcd.temporal.admin_clusters": {"is_of_another": "belongs_to_another_admin_cluster"},
     "replace_etcd.temporal.answer_commands": {"Answer": "AnswerCommand"},
     "replace_etcd.temporal.replacements": {
         "AlreadyRuns": "ReplacementAlreadyRunning",
@@ -245,52 +364,159 @@ RENAMED = {
         "NotTaken": "AnswerRejected",
     },
     "replace_etcd.temporal.runs": {"UntoldEnd": "UnrecordedEnd"},
+    "replace_etcd.temporal.service": {"see_to_schedule": "ensure_schedule"},
+    "workflows.conversation": {"Conversation": "workflows.replace_etcd_replica.ReplaceEtcdReplica"},
+    "workflows.endings": {"Endings": "workflows.replace_etcd_replica.ReplaceEtcdReplica"},
     "workflows.engine.activities": {"Patience": "Timeouts"},
     "workflows.engine.audit": {"Chronicle": "AuditTrail"},
-    "workflows.engine.questions": {"Conversation": "Questions"},
-    "workflows.engine.report": {"Endings": "Report"},
     "workflows.engine.steps": {"Saga": "Steps"},
     "workflows.fleet.approval": {"OneApproval": "FleetApproval"},
 }
-"""For a module of today, the released names of its classes and functions, each with today's name."""
+"""For a module, the released names in it, each with today's name; a name with dots is in another module."""
 
-MEMBERS: dict[str, dict[str, str]] = {
-    "replace_etcd.api.lookup.FoundRun": {"story": "details"},
-    "replace_etcd.temporal.described_runs.TemporalRuns": {"untold_end": "unrecorded_end"},
-    "replace_etcd.temporal.runs.ReplacementRuns": {"untold_end": "unrecorded_end"},
+KEYWORDS = {
+    "arrival": "transfer",
+    "attempt": "permit",
+    "described": "description",
+    "heir_of": "previous_run_ids",
+    "in_its_turn": "follows_earlier_removal",
+    "meanwhile": "while_waiting",
+    "order": "input",
+    "pins": "target",
+    "runs": "is_running",
+    "sentence": "message",
+    "who": "key",
+    "word": "reason",
+}
+"""The released names of parameters, each with today's name."""
+
+CLASSES_WITH_KEYWORDS = (
+    "activities.audit_log.AuditActivities",
+    "activities.data_directory.DataDirectoryActivities",
+    "activities.dead_node.DeadNodeActivities",
+    "activities.etcd_members.EtcdMemberActivities",
+    "activities.janitor.JanitorActivities",
+    "activities.node.NodeActivities",
+    "activities.notifications.NotificationActivities",
+    "activities.pod_disruption_budget.PodDisruptionBudgetActivities",
+    "activities.replacement_record.RecordActivities",
+    "activities.restart.RestartActivities",
+    "activities.snapshot.SnapshotActivities",
+    "activities.stateful_set.StatefulSetActivities",
+    "activities.template_guard.GuardActivities",
+    "activities.utility_pod.UtilityPodActivities",
+    "activities.verification.VerificationActivities",
+    "activities.volume_claim.VolumeClaimActivities",
+    "replace_etcd.api.rate_limits.RateLimits",
+    "replace_etcd.cli.exits.CliError",
+    "replace_etcd.etcd.client.EtcdClient",
+    "replace_etcd.etcd.client_pod.ClientPod",
+    "replace_etcd.etcd.survivors.Survivors",
+    "replace_etcd.etcd.template.StatefulSetTemplate",
+    "replace_etcd.kubernetes.edits.drain.Drain",
+    "replace_etcd.record.by_hand.steps.Steps",
+    "replace_etcd.record.fence.Attempt",
+    "replace_etcd.snapshot.in_pod.SnapshotInPod",
+    "replace_etcd.snapshot.on_worker.SnapshotOnWorker",
+    "replace_etcd.snapshot.on_worker.Transfers",
+    "replace_etcd.temporal.replacements.AnswerRejected",
+    "workflows.engine.parent.Parent",
+    "workflows.engine.removal.Removal",
+    "workflows.engine.steps.Steps",
+    "workflows.replacement.recovery.Recovery",
+)
+"""The classes whose methods have such parameters."""
+
+
+class _Saga:
+    """The methods of `workflows.saga.Saga`, for its successor `Steps`. A step now declares its input type itself."""
+
+    def is_past_the_removal(self: Any) -> bool:
+        return not self.can_roll_back
+
+    def set_past_the_removal(self: Any, value: bool) -> None:
+        if not value:
+            self.member_removal.note_not_sent(follows_earlier_removal=False)
+        elif self.can_roll_back:
+            self.member_removal.note_sent()
+
+    async def step(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
+        return await self.run(activity, summary, **fields)
+
+    async def cross(self: Any, activity: Any, _input_type: Any, summary: str, /) -> Any:
+        return await self.run_point_of_no_return(activity, summary)
+
+    async def settle(self: Any, activity: Any, order: Any, summary: str) -> Any:
+        del order
+        removing = import_module("replace_etcd.models.phase").Phase.REMOVING
+        return await self.run_compensation(activity, summary, phase=removing)
+
+    async def compensate(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
+        return await self.run_compensation(activity, summary, **fields)
+
+    def undo_with(self: Any, activity: Any, _input_type: Any, _summary: str, /, **fields: Any) -> None:
+        self.to_undo.add(activity.__name__)
+        if "backup" in fields:
+            _Saga.compensations(self).backup = fields["backup"]
+
+    async def roll_back(self: Any) -> None:
+        await _Saga.compensations(self).roll_back()
+
+    async def rest_safely(self: Any, *, removed: bool) -> Any:
+        return await _Saga.compensations(self).rest_safely(removed=removed)
+
+    def compensations(self: Any) -> Any:
+        created = import_module("workflows.engine.compensations").Compensations(self)
+        return vars(self).setdefault("_saga_compensations", created)
+
+    def start_guard(self: Any, activity: Any, order: Any, summary: str) -> Any:
+        del order
+        guard, self._saga_guard = self._start_guard(activity, summary)
+        return guard
+
+    async def end_guard(self: Any, guard: Any) -> None:
+        guard.cancel()
+        with suppress(import_module("temporalio.exceptions").ActivityError):
+            await guard
+
+    async def request_cancellation(self: Any, activity: Any) -> None:
+        del activity
+        await import_module("workflows.engine.report").request_cancellation()
+
+
+async def _with_living_owners(self: Any, manifest: Any) -> Any:
+    budgets = import_module("replace_etcd.kubernetes.edits.disruption_budget")
+    return await budgets.with_existing_owners(self._tools.cluster, manifest)
+
+
+async def _strategy_back(self: Any, attempt: Any, pins: Any) -> Any:
+    template = import_module("replace_etcd.etcd.template").StatefulSetTemplate(self._tools)
+    return await template.restore_strategy(attempt, pins)
+
+
+MEMBERS: dict[str, dict[str, Member]] = {
+    "activities.pod_disruption_budget.PodDisruptionBudgetActivities": {
+        "with_living_owners": _with_living_owners
+    },
+    "activities.stateful_set.StatefulSetActivities": {"strategy_back": _strategy_back},
+    "replace_etcd.api.lookup.FoundRun": {"story": "details", "runs": "is_running"},
+    "replace_etcd.api.metrics.Metrics": {"answered": "count_request", "page": "response"},
+    "replace_etcd.api.probes.ReadinessCheck": {"look": "check"},
+    "replace_etcd.cli.exits.CliError": {"sentence": property(str)},
+    "replace_etcd.cli.render.progress.Narrator": {
+        "elapsed": property(lambda self: self._clock() - self._began)
+    },
     "replace_etcd.etcd.client.EtcdClient": {
         "having_asked": "prefetch",
         "having_asked_through": "prefetch_through",
         "known_answer": "prefetched_result",
     },
     "replace_etcd.etcd.progress.Progress": {"must_go_on": "must_be_progressing"},
-    "replace_etcd.record.fence.Attempt": {"look": "peek"},
-    "workflows.engine.audit.AuditTrail": {
-        "told": "event_count",
-        "asks": "note_question",
-        "ends": "note_result",
-    },
-    "workflows.engine.parent.Parent": {"tell": "notify"},
-    "workflows.fleet.replicas.FailedReplicas": {"hear": "note_event"},
     "replace_etcd.kubernetes.shapes.known_shapes.KnownShape": {"way_back": "join_method"},
-    "replace_etcd.preflight.state.PreflightState": {"in_its_turn": "follows_earlier_removal"},
-    "replace_etcd.record.by_hand.steps.Steps": {"pins": "target"},
-    "replace_etcd.record.by_hand.completion.Completion": {"pins": "target"},
-    "replace_etcd.record.by_hand.rollback.Rollback": {"pins": "target"},
-    "replace_etcd.step.StepOptions": {"order": "input"},
-    "workflows.engine.errors.StepFailed": {"is_late": "lost_lock"},
-    "workflows.engine.removal.Removal": {"has_way_back": "can_roll_back"},
-    "workflows.engine.steps.Steps": {
-        "removal": "member_removal.state",
-        "how_much_is_back": "rollback_summary",
-        "knows_all_that_was_begun": "covers_earlier_runs",
-        "pins": "target",
-        "way_back": "can_roll_back",
-    },
+    "replace_etcd.models.Successor": {"heir_of": "previous_run_ids"},
     "replace_etcd.models.discovery.HostedEtcd": {"way_back": "join_method"},
     "replace_etcd.models.janitor.TakenOver": {"pins": "target"},
     "replace_etcd.models.plan.Plan": {"pins": "target"},
-    "replace_etcd.models.target.ReplacementTarget": {"in_its_turn": "follows_earlier_removal"},
     "replace_etcd.models.record.Record": {"pins": "target"},
     "replace_etcd.models.steps.EarlierChanges": {"pins": "target", "way_back": "can_roll_back"},
     "replace_etcd.models.steps.Fence": {
@@ -298,99 +524,73 @@ MEMBERS: dict[str, dict[str, str]] = {
         "goes_on": "continues_earlier_run",
     },
     "replace_etcd.models.steps.StepInput": {"pins": "target"},
+    "replace_etcd.models.target.ReplacementTarget": {"in_its_turn": "follows_earlier_removal"},
+    "replace_etcd.preflight.state.PreflightState": {"in_its_turn": "follows_earlier_removal"},
+    "replace_etcd.record.by_hand.completion.Completion": {
+        "edit_stands": "check_edit",
+        "patience": "wait_for_start",
+        "drop_unstarted": "remove_unstarted",
+        "flag_back": "restore_flag",
+        "strategy_back": "restore_strategy",
+    },
+    "replace_etcd.record.by_hand.rollback.Rollback": {
+        "still_a_member": "check_member_is_listed",
+        "template_as_before": "restore_template",
+        "pod_with_old_flag": "restore_pod",
+    },
+    "replace_etcd.record.by_hand.shell.Step": {"words": "explanation"},
+    "replace_etcd.record.by_hand.steps.Steps": {"pins": "target", "no_utility_pod": "delete_utility_pod"},
+    "replace_etcd.record.fence.Attempt": {"look": "peek", "hold": "check_before_change"},
+    "replace_etcd.snapshot.file.TrailingChecksum": {
+        "is_there": "is_present",
+        "holds": "is_valid",
+        "whole": "sha256",
+    },
+    "replace_etcd.snapshot.in_pod.SnapshotInPod": {"look": "status", "make_room": "clean_up"},
+    "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
+    "replace_etcd.step.StepOptions": {"order": "input"},
+    "replace_etcd.temporal.described_runs.TemporalRuns": {"untold_end": "unrecorded_end"},
+    "replace_etcd.temporal.replacements.AnswerRejected": {"runs": "is_running"},
+    "replace_etcd.temporal.runs.ReplacementRuns": {"untold_end": "unrecorded_end"},
+    "workflows.engine.audit.AuditTrail": {
+        "told": "event_count",
+        "asks": "note_question",
+        "ends": "note_result",
+        "heard": "note_answer",
+    },
+    "workflows.engine.errors.StepFailed": {
+        "is_late": "lost_lock",
+        "forgets_what_was_begun": "lacks_earlier_changes",
+        "lacks_room": "lacks_the_volume",
+    },
+    "workflows.engine.parent.Parent": {"tell": "notify"},
+    "workflows.engine.removal.Removal": {"has_way_back": "can_roll_back"},
+    "workflows.engine.steps.Steps": {
+        "removal": "member_removal.state",
+        "how_much_is_back": "rollback_summary",
+        "knows_all_that_was_begun": "covers_earlier_runs",
+        "pins": "target",
+        "way_back": "can_roll_back",
+        "steps": "done",
+        "knows_every_way_back": "covers_earlier_runs",
+        "look": "run_read_only",
+        "past_the_point_of_no_return": property(_Saga.is_past_the_removal, _Saga.set_past_the_removal),
+        "step": _Saga.step,
+        "cross": _Saga.cross,
+        "settle": _Saga.settle,
+        "compensate": _Saga.compensate,
+        "undo_with": _Saga.undo_with,
+        "roll_back": _Saga.roll_back,
+        "rest_safely": _Saga.rest_safely,
+        "start_guard": _Saga.start_guard,
+        "end_guard": _Saga.end_guard,
+        "request_cancellation": _Saga.request_cancellation,
+    },
+    "workflows.fleet.replicas.FailedReplicas": {"hear": "note_event"},
 }
-"""For a class of today, the released names of its methods and fields, each with today's name."""
-
-
-class ReleasedModules(MetaPathFinder, Loader):
-    """The import hook. It creates the modules that no longer exist, and completes those that do."""
-
-    def find_spec(
-        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        """Find only the modules that the tables name."""
-        if fullname not in _MODULES:
-            return None
-        spec = PathFinder.find_spec(fullname, path, target)
-        if spec is None or spec.origin is None:  # a folder that has only bytecode left has no origin
-            return ModuleSpec(fullname, self, is_package=any(m.startswith(f"{fullname}.") for m in MOVED))
-        spec.loader = _SourceLoader(fullname, spec.origin)
-        return spec
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Fill a module that no longer exists with everything that its successors define."""
-        for successor in MOVED[module.__name__].split():
-            for name, value in vars(import_module(successor)).items():
-                if not name.startswith("__"):
-                    module.__dict__.setdefault(name, value)
-
-
-class _SourceLoader(SourceFileLoader):
-    def exec_module(self, module: ModuleType) -> None:
-        super().exec_module(module)
-        names = module.__dict__
-        for released, current in RENAMED.get(module.__name__, {}).items():
-            names[released] = names[current]
-        for path, members in MEMBERS.items():
-            module_name, _, class_name = path.rpartition(".")
-            if module_name == module.__name__:
-                _alias_members(names[class_name], members)
-        if module.__name__ in MOVED:  # looked up on demand, since a successor may import this module
-            names["__getattr__"] = functools.partial(_find_in_successors, module.__name__)
-
-
-def _find_in_successors(module: str, name: str) -> Any:
-    if not name.startswith("_"):
-        for successor in MOVED[module].split():
-            if name in vars(import_module(successor)):
-                return vars(import_module(successor))[name]
-    raise AttributeError(f"module {module!r} has no attribute {name!r}")
-
-
-def _alias_members(cls: Any, members: dict[str, str]) -> None:
-    """Accept the released names as attributes, as keywords of the constructor, and in pydantic's `model_copy`."""
-    for released, current in members.items():
-        setattr(cls, released, _Alias(current))
-    if hasattr(cls, "model_copy"):  # the constructor knows a released field as its alias in the JSON
-        copy = cls.model_copy
-        cls.model_copy = lambda self, *, update=None, deep=False: copy(
-            self, update=update and _translate(update, members), deep=deep
-        )
-    elif hasattr(cls, "__dataclass_fields__"):
-        cls.__init__ = _with_keywords(cls.__init__, members)
-
-
-class _Alias:
-    """An attribute that stands for another attribute of the same object."""
-
-    def __init__(self, path: str) -> None:
-        *self._parents, self._name = path.split(".")
-
-    def __get__(self, instance: object, owner: type) -> Any:
-        if instance is None:
-            return self if self._parents else getattr(owner, self._name, self)
-        return getattr(functools.reduce(getattr, self._parents, instance), self._name)
-
-    def __set__(self, instance: object, value: Any) -> None:
-        setattr(functools.reduce(getattr, self._parents, instance), self._name, value)
-
-
-def _with_keywords(function: Callable[..., Any], keywords: dict[str, str]) -> Callable[..., Any]:
-    @functools.wraps(function)
-    def call(*args: Any, **kwargs: Any) -> Any:
-        return function(*args, **_translate(kwargs, keywords))
-
-    return call
-
-
-def _translate(values: dict[str, Any], names: dict[str, str]) -> dict[str, Any]:
-    return {names.get(name, name): value for name, value in values.items()}
-
-
-_MODULES = {*MOVED, *RENAMED, *(path.rpartition(".")[0] for path in MEMBERS)}
+"""For a class of today, the released names of its methods and fields, each with today's name or an implementation."""
 
 
 def install() -> None:
-    """Install the import hook, once: Temporal's sandbox may import this module again."""
-    if not any(type(finder).__name__ == ReleasedModules.__name__ for finder in sys.meta_path):
-        sys.meta_path.insert(0, ReleasedModules())
+    """Make the released names importable."""
+    ReleasedModules(OldNames(MOVED, RENAMED, MEMBERS, KEYWORDS, CLASSES_WITH_KEYWORDS)).install()

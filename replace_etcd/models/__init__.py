@@ -29,8 +29,3 @@ class Successor(Message):
     """
 
     previous_run_ids: list[str] = Field(default=[], alias="heir_of")
-
-    @property
-    def heir_of(self) -> list[str]:
-        """The released name of `previous_run_ids`."""
-        return self.previous_run_ids

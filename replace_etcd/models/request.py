@@ -144,6 +144,3 @@ class SignedReason(Input):
 
     by: Who
     reason: FreeText = ""
-
-
-Word = SignedReason  # its released name

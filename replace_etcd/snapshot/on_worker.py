@@ -120,9 +120,6 @@ class Transfers:
         return worker_side(self._settings, db_size, others)
 
 
-Arrival, Arrivals = Transfer, Transfers  # their released names
-
-
 def worker_side(settings: Settings, db_size: int, others: int = 0) -> str:
     """Return why this worker cannot store a snapshot of this size; empty if it can, or if snapshots are disabled.
 

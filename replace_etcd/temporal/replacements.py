@@ -94,6 +94,10 @@ class ReplacementAlreadyRunning(Exception):
 class AnswerRejected(Exception):
     """The replacement rejected an answer, or has already ended; the message says why."""
 
+    def __init__(self, why: str, *, is_running: bool = True) -> None:
+        super().__init__(why)
+        self.is_running = is_running
+
 
 def workflow_id(request: ReplacementRequest, admin_cluster: str = "") -> str:
     """The workflow id for a request.
@@ -301,7 +305,7 @@ async def answer(run: Handle, update: str, argument: Input, *, within: timedelta
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
-        raise AnswerRejected(f"{run.id} is not running: {error.message}") from None
+        raise AnswerRejected(f"{run.id} is not running: {error.message}", is_running=False) from None
 
 
 async def ending(run: Handle) -> Ending:

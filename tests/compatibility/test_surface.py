@@ -40,7 +40,7 @@ def test_released_names_can_be_imported(release):
     assert [f"{module}.{name}" for module, name in names if not hasattr(modules[module], name)] == []
 
 
-@pytest.mark.parametrize("release", RELEASES[1:])
+@pytest.mark.parametrize("release", RELEASES)
 def test_released_classes_have_their_methods_and_fields(release):
     assert [*classes.missing(RELEASED[release]["classes"])] == []
 

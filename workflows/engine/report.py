@@ -98,9 +98,7 @@ class Report:
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
         self.finish(Outcome.CANCELLED, f"stopped before the removal{self._questions.stopped_by}; {what}")
         if workflow.cancellation_reason() is None:
-            info = workflow.info()
-            this_run = RunReference(workflow_id=info.workflow_id, run_id=info.run_id)
-            await start(RunActivities.request_cancellation, this_run, "end as cancelled", final=ALWAYS_FINAL)
+            await request_cancellation()
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
         raise asyncio.CancelledError
 
@@ -137,3 +135,10 @@ class Report:
         )
         self._audit.note_result(result)
         return result
+
+
+async def request_cancellation() -> None:
+    """Ask Temporal to cancel the current run."""
+    info = workflow.info()
+    this_run = RunReference(workflow_id=info.workflow_id, run_id=info.run_id)
+    await start(RunActivities.request_cancellation, this_run, "end as cancelled", final=ALWAYS_FINAL)

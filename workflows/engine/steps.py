@@ -185,16 +185,22 @@ class Steps:
 
         The guard runs in the background and is not listed among the steps.
         """
-        input = self._input(Guard.stand_guard, {})
-        timeouts = timeouts_of(Guard.stand_guard, self._limits)
-        summary = options_of(Guard.stand_guard).summary_of(input)
-        guard = self._start(Guard.stand_guard, input, summary, timeouts, ALWAYS_FINAL, removed=True)
-        publishing = asyncio.create_task(self._publish_end_of(guard))
+        guard, publishing = self._start_guard(Guard.stand_guard)
         yield
         guard.cancel()
         with suppress(ActivityError):
             await guard
         del publishing  # referenced until here, so that the task is not garbage-collected
+
+    def _start_guard(
+        self, activity: Activity[InputT, ResultT], summary: str = ""
+    ) -> tuple[workflow.ActivityHandle[ResultT], asyncio.Task[None]]:
+        input = self._input(activity, {})
+        summary = summary or options_of(activity).summary_of(input)
+        guard = self._start(
+            activity, input, summary, timeouts_of(activity, self._limits), ALWAYS_FINAL, removed=True
+        )
+        return guard, asyncio.create_task(self._publish_end_of(guard))
 
     async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
         await workflow.wait([guard])

@@ -41,9 +41,9 @@ class DemoOptions:
     pdb: PdbModeName | None
     drain: DrainModeName | None
     keep: bool
-    default_control_plane: bool
-    """Whether `--kubernetes` was left out, so that a simulated control plane is a fallback."""
     json_file: Path | None
+    default_control_plane: bool = False
+    """Whether `--kubernetes` was left out, so that a simulated control plane is a fallback."""
 
 
 async def run_demo(options: DemoOptions) -> int:
