@@ -1,4 +1,4 @@
-"""`kubectl describe statefulset` tells the story: an Event for each phase, and none is ever in the way."""
+"""`kubectl describe statefulset` shows an Event for each phase, and a failure to write one never fails a step."""
 
 import asyncio
 from collections.abc import Callable
@@ -17,7 +17,7 @@ from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 
 
 async def told(harness: ActivityHarness, number: int) -> list[Object]:
-    """So many Events, in the order in which they were written."""
+    """Return this many Events, in the order in which they were written."""
     await asyncio.gather(*events._sending)
     found = await harness.cluster.find(EVENT, harness.target.user_cluster)
     ours = [event for event in found if event["source"].get("component") == events.COMPONENT]
@@ -29,7 +29,7 @@ async def test_each_phase_leaves_one_event_on_the_stateful_set(harness: Activity
     await harness.claim()
     record = RecordActivities(harness.tools)
     guard = GuardActivities(harness.tools)
-    for why in ("no quorum", "no quorum"):  # a second attempt tells nothing new
+    for why in ("no quorum", "no quorum"):  # a second attempt writes no new Event
         await harness.run(guard.note_hold, harness.input(HoldInput, Phase.HELD, reason=why))
     closing = harness.input(
         ClosingInput, Phase.HELD, outcome=Outcome.LEFT_INCOMPLETE, reason="abandoned by ann"
@@ -47,7 +47,7 @@ async def test_each_phase_leaves_one_event_on_the_stateful_set(harness: Activity
     assert all(event["involvedObject"]["uid"] == harness.target.stateful_set_uid == uid for event in events)
 
 
-async def test_the_end_is_told_when_the_record_goes(harness: ActivityHarness) -> None:
+async def test_final_event_is_written_when_the_record_is_deleted(harness: ActivityHarness) -> None:
     await harness.claim()
     await harness.run(
         RecordActivities(harness.tools).delete_replacement_record,
@@ -72,7 +72,7 @@ class WithoutEvents:
         return created
 
 
-async def test_without_the_right_to_it_nothing_else_changes(harness: ActivityHarness) -> None:
+async def test_missing_right_to_create_events_does_not_affect_the_step(harness: ActivityHarness) -> None:
     cluster = cast(AdminCluster, WithoutEvents(harness.cluster))
     tools = Toolbox(cluster, SETTINGS, IDENTITY, harness.runs)
     done = await harness.run(RecordActivities(tools).claim_replacement_record, harness.input(StepInput))

@@ -1,4 +1,4 @@
-"""What an API server says beside yes and no: who are you, not now, that is too long ago."""
+"""How the client handles an API server's 401 Unauthorized, 429 Too Many Requests and 410 Gone."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ async def connected(
         await made.close()
 
 
-async def test_an_expired_certificate_is_said_in_one_sentence(
+async def test_expired_certificate_is_reported_in_one_sentence(
     control_plane: ControlPlane, pki: AdminPki, tmp_path: Path
 ) -> None:
-    """A retry helps once it is renewed: this is no right that is missing."""
+    """The error is retryable, unlike a missing right: the certificate may be renewed."""
     late = connected(control_plane, pki, tmp_path, "late", lifetime=timedelta(seconds=-1))
     async with late as cluster:
         with pytest.raises(Unauthenticated) as caught:
@@ -58,7 +58,7 @@ async def test_an_expired_certificate_is_said_in_one_sentence(
 
 @ONLY_REAL
 @pytest.mark.needs("time")
-async def test_a_server_that_is_too_busy_is_asked_again_when_it_says(
+async def test_busy_server_is_retried_after_its_retry_after(
     control_plane: ControlPlane,
     pki: AdminPki,
     client: KubeClient,
@@ -66,7 +66,7 @@ async def test_a_server_that_is_too_busy_is_asked_again_when_it_says(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its 429 is no budget's word on an eviction."""
+    """This 429 must not be mistaken for an eviction that a PDB denies."""
     monkeypatch.setattr(api_server, "REQUEST_SECONDS", 5.0 + api_server.ANSWER_SECONDS)
     user = scratch.unique("busy")
     await _may_do_everything(client, scratch, user)
@@ -95,7 +95,7 @@ async def _may_do_everything(client: KubeClient, scratch: ScratchNamespace, user
 
 
 async def _until_busy(cluster: AdminCluster, scratch: ScratchNamespace) -> None:
-    """A question that gets no answer in a second is being put off: the new rules have come through."""
+    """Wait until the new rules are in effect: a request then gets no response within a second."""
     async with asyncio.timeout(60):
         while True:
             try:
@@ -105,10 +105,10 @@ async def _until_busy(cluster: AdminCluster, scratch: ScratchNamespace) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_a_watch_from_too_long_ago_begins_anew(
+async def test_expired_watch_is_restarted(
     control_plane: ControlPlane, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """410 Gone, as a status or as the first event: the object is looked at again, nothing fails."""
+    """On 410 Gone, as a status or as the first event, the object is read again and nothing fails."""
     cluster = await connect(str(control_plane.kubeconfig), None)
     send = cluster._server._send
     late: list[str] = []

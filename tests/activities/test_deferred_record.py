@@ -60,7 +60,7 @@ async def test_a_wait_in_the_same_phase_leaves_the_record_alone(harness):
     async def waits():
         async with fenced(harness.tools, undisturbed(harness), defer=True, writes_phase=False) as attempt:
             pass
-        with pytest.raises(LockLost):  # what is left of it may not take the record later
+        with pytest.raises(LockLost):  # leftover work of the step must not take the record later
             await attempt.check_before_change()
 
     await ActivityEnvironment().run(waits)
@@ -92,7 +92,7 @@ async def test_after_any_disturbance_the_record_is_taken_before_anything_is_read
         {"taken_by_hand": "ann"},
     ],
 )
-async def test_nothing_is_changed_if_another_has_taken_the_record(harness, meanwhile):
+async def test_nothing_is_changed_if_another_attempt_has_taken_the_record(harness, meanwhile):
     await harness.claim()
     await write(harness, **meanwhile)
     with pytest.raises(LockLost):
@@ -161,7 +161,7 @@ async def test_the_removal_takes_the_record_after_its_checks_and_before_its_comm
     assert (record.generation, record.furthest, record.until > now()) == (2, Phase.REMOVING, True)
 
 
-async def test_no_removal_is_sent_if_a_later_order_came_during_the_checks(harness, monkeypatch):
+async def test_no_removal_is_sent_if_a_later_step_began_during_the_checks(harness, monkeypatch):
     with pytest.raises(LockLost):
         await remove(harness, monkeypatch, lambda: write(harness, generation=3))
 

@@ -1,4 +1,4 @@
-"""Fencing: what is late, or belongs to another run, changes nothing."""
+"""Fencing: a stale attempt, or an attempt of another run, changes nothing."""
 
 import asyncio
 import dataclasses
@@ -42,7 +42,7 @@ from tests.support.stored_record import is_cordoned, read, write
 FURTHEST = [(Phase.SNAPSHOTTING, RemovalDidNotStart), (Phase.REMOVING, OutcomeUnknown)]
 
 
-async def test_an_order_takes_the_record_and_gives_it_up(harness: ActivityHarness) -> None:
+async def test_step_locks_and_releases_the_record(harness: ActivityHarness) -> None:
     await harness.claim()
     await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
     _, record = await read(harness)
@@ -51,7 +51,7 @@ async def test_an_order_takes_the_record_and_gives_it_up(harness: ActivityHarnes
     assert await is_cordoned(harness)
 
 
-async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(harness: ActivityHarness) -> None:
+async def test_attempt_of_an_earlier_step_is_stale_and_changes_nothing(harness: ActivityHarness) -> None:
     await harness.claim()
     early, later = harness.input(StepInput), harness.input(UncordonInput)
     node = NodeActivities(harness.tools)
@@ -61,7 +61,7 @@ async def test_an_order_of_an_earlier_step_is_late_and_changes_nothing(harness: 
     assert not await is_cordoned(harness)
 
 
-async def test_a_retry_waits_until_its_twin_can_act_no_more(harness: ActivityHarness) -> None:
+async def test_retry_waits_until_the_previous_attempt_can_no_longer_act(harness: ActivityHarness) -> None:
     await harness.claim()
     until = now() + timedelta(seconds=2)
     input = harness.input(StepInput)
@@ -71,11 +71,11 @@ async def test_a_retry_waits_until_its_twin_can_act_no_more(harness: ActivityHar
 
 
 def seeing_ends(input: StepInput, *unsettled: int) -> StepInput:
-    """An order of a workflow that tells which earlier ones may still change something."""
+    """Return a step input in which the workflow says which earlier steps may still change something."""
     return input.model_copy(update={"fence": input.fence.model_copy(update={"unsettled": list(unsettled)})})
 
 
-async def test_an_order_waits_only_for_those_whose_end_the_workflow_has_not_seen(
+async def test_step_waits_only_for_steps_whose_end_the_workflow_has_not_seen(
     harness: ActivityHarness,
 ) -> None:
     await harness.claim()
@@ -93,7 +93,7 @@ async def test_an_order_waits_only_for_those_whose_end_the_workflow_has_not_seen
     assert now() > until
 
 
-async def test_an_order_takes_the_record_as_the_one_before_has_left_it_unless_somebody_wrote_it(
+async def test_step_reuses_the_record_of_the_previous_step_unless_it_was_modified(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await harness.claim()
@@ -120,8 +120,8 @@ async def test_an_order_takes_the_record_as_the_one_before_has_left_it_unless_so
     await in_an_activity(take_turns)
 
 
-async def test_nobody_waits_for_an_attempt_that_changes_nothing(harness: ActivityHarness) -> None:
-    """A worker that is killed during the snapshot."""
+async def test_read_only_attempt_is_not_waited_for(harness: ActivityHarness) -> None:
+    """For example, after a worker is killed during the snapshot."""
     await harness.claim()
     input = harness.input(StepInput)
 
@@ -138,7 +138,7 @@ async def test_nobody_waits_for_an_attempt_that_changes_nothing(harness: Activit
     await in_an_activity(take_turns)
 
 
-async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(harness: ActivityHarness) -> None:
+async def test_stale_attempt_that_wakes_up_finds_the_lock_lost(harness: ActivityHarness) -> None:
     await harness.claim()
     input = harness.input(StepInput)
     sleeper = Attempt(harness.tools, input)
@@ -156,8 +156,8 @@ async def test_a_twin_that_wakes_up_late_finds_that_it_lost_the_record(harness: 
 
 
 @pytest.mark.parametrize("left", [-5, 60], ids=["suspended", "clock set back"])
-async def test_no_change_of_a_lost_attempt_passes(harness: ActivityHarness, left: float) -> None:
-    """Not even those that are checked right after the first one, which has found it out."""
+async def test_attempt_that_lost_the_lock_can_change_nothing(harness: ActivityHarness, left: float) -> None:
+    """This includes changes that are checked right after the first change has detected the loss."""
     await harness.claim()
     sleeper = Attempt(harness.tools, harness.input(StepInput))
 
@@ -172,7 +172,7 @@ async def test_no_change_of_a_lost_attempt_passes(harness: ActivityHarness, left
     await in_an_activity(act)
 
 
-async def test_an_attempt_gives_up_its_own_record_and_keeps_what_others_wrote(
+async def test_attempt_releases_its_lock_and_keeps_what_others_wrote(
     harness: ActivityHarness,
 ) -> None:
     await harness.claim()
@@ -194,8 +194,8 @@ async def test_an_attempt_gives_up_its_own_record_and_keeps_what_others_wrote(
     await in_an_activity(take_turns)
 
 
-async def test_what_goes_on_has_no_outcome_any_more(harness: ActivityHarness) -> None:
-    """A reset of a run that was abandoned: the janitor would take it for concluded, whatever became of it."""
+async def test_new_attempt_clears_the_outcome_in_the_record(harness: ActivityHarness) -> None:
+    """Otherwise the janitor would take the reset of an abandoned run for concluded, whatever became of it."""
     await harness.claim()
     await write(harness, outcome=Outcome.LEFT_INCOMPLETE)
     await in_an_activity(Attempt(harness.tools, harness.input(StepInput)).begin)
@@ -226,10 +226,10 @@ async def test_settling_a_removal_is_idempotent_and_keeps_the_phase(harness: Act
     assert (await read(harness))[1].phase is Phase.REMOVING
 
 
-async def test_a_question_that_had_no_turn_settles_nothing(
+async def test_settling_changes_nothing_if_its_command_was_not_sent(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else a busy worker would hold a replacement that has a way back."""
+    """Otherwise a busy worker would put a replacement on hold that can still be rolled back."""
     await harness.claim()
     await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
     members = EtcdMemberActivities(harness.tools)
@@ -244,8 +244,8 @@ async def test_a_question_that_had_no_turn_settles_nothing(
     assert (record.attempt, record.phase) == ("", Phase.REMOVING), "the next attempt need not wait"
 
 
-async def test_asking_whether_a_removal_was_sent_is_no_sign_of_one(harness: ActivityHarness) -> None:
-    """Else a run that is reset to somewhere on its way back would take itself for one that forgot a removal."""
+async def test_settling_a_removal_does_not_record_a_removal(harness: ActivityHarness) -> None:
+    """Otherwise a run that is reset into its rollback would conclude that it had forgotten a removal."""
     await harness.claim()
     await write(harness, phase=Phase.SNAPSHOTTING, furthest=Phase.SNAPSHOTTING)
     input = harness.input(StepInput, Phase.REMOVING)
@@ -255,7 +255,7 @@ async def test_asking_whether_a_removal_was_sent_is_no_sign_of_one(harness: Acti
 
 
 async def test_the_record_names_the_node_of_the_latest_plan(harness: ActivityHarness) -> None:
-    """The pod of a dead node comes up on another one: it is that one which is to be given up."""
+    """The pod of a dead node starts on another node, and that node is the one to release."""
     await harness.claim()
     input = harness.input(StepInput)
     elsewhere = input.model_copy(update={"target": input.target.model_copy(update={"node": "elsewhere"})})
@@ -270,7 +270,7 @@ async def test_without_the_record_a_removal_may_have_been_sent(harness: Activity
     assert (await harness.run(EtcdMemberActivities(harness.tools).settle_removal, input)).may_be_sent
 
 
-async def test_no_order_lowers_the_phase_past_the_removal(harness: ActivityHarness) -> None:
+async def test_no_step_lowers_the_phase_once_the_removal_has_begun(harness: ActivityHarness) -> None:
     await harness.claim()
     await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
     await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
@@ -287,8 +287,8 @@ async def test_a_reset_to_before_the_removal_does_not_forget_it(harness: Activit
             await harness.run(NodeActivities(harness.tools).uncordon_node, reset)
 
 
-async def test_a_reset_can_ask_what_became_of_the_removal(harness: ActivityHarness) -> None:
-    """Else it could neither go back nor rest."""
+async def test_reset_run_can_settle_the_removal(harness: ActivityHarness) -> None:
+    """Otherwise the run could neither roll back nor stop in a safe state."""
     await harness.claim()
     await write(harness, phase=Phase.REMOVING, furthest=Phase.REMOVING)
     harness.runs.newest["the-reset"] = True
@@ -297,7 +297,7 @@ async def test_a_reset_can_ask_what_became_of_the_removal(harness: ActivityHarne
     assert settled.may_be_sent  # there are no survivors here to say that it is lost
 
 
-async def test_the_newest_run_of_a_chain_counts_however_late_the_other_wrote(
+async def test_newest_run_of_a_chain_wins_even_if_an_older_run_wrote_later(
     harness: ActivityHarness,
 ) -> None:
     """An activity of the run that was reset may write until it hears of its end."""
@@ -309,7 +309,7 @@ async def test_the_newest_run_of_a_chain_counts_however_late_the_other_wrote(
     assert (await read(harness))[1].run_id == "the-reset"
 
 
-async def test_a_run_that_was_reset_is_late_however_new_its_order_is(harness: ActivityHarness) -> None:
+async def test_run_superseded_by_a_reset_is_stale_whatever_its_step_number(harness: ActivityHarness) -> None:
     await harness.claim()
     await write(harness, run_id="the-reset", updated_at=now() - timedelta(seconds=60))
     harness.runs.newest[harness.run_id] = False
@@ -326,7 +326,7 @@ async def test_an_older_attempt_does_not_take_the_record_from_a_newer_one(harnes
         await harness.run(NodeActivities(harness.tools).cordon_node, input)
 
 
-async def test_the_node_is_given_back_where_the_namespace_is_gone(harness: ActivityHarness) -> None:
+async def test_node_is_released_if_the_namespace_is_gone(harness: ActivityHarness) -> None:
     await harness.claim()
     node = NodeActivities(harness.tools)
     await harness.run(node.cordon_node, harness.input(StepInput))
@@ -363,7 +363,7 @@ async def test_the_same_workflow_id_on_another_temporal_is_another_replacement(
 
 
 async def test_a_replacement_goes_on_where_the_workers_token_may_read_less(harness: ActivityHarness) -> None:
-    """Such a token does not tell the cluster's id, only that of the namespace."""
+    """Such a token can read only the namespace's id, not the cluster's."""
     await harness.claim()
     narrow = Toolbox(harness.cluster, SETTINGS, TemporalIdentity("namespace 7f3a", "default"), harness.runs)
     await harness.run(RecordActivities(narrow).claim_replacement_record, harness.input(StepInput))
@@ -372,7 +372,7 @@ async def test_a_replacement_goes_on_where_the_workers_token_may_read_less(harne
 
 
 async def test_a_record_is_taken_over_by_the_run_whose_plan_names_it(harness: ActivityHarness) -> None:
-    """It keeps what no state can tell, and names the runs whose record it takes over."""
+    """The record keeps what the cluster's state cannot show, and lists the previous runs."""
     await harness.claim()
     backup = Backup(manifest={"spec": {"minAvailable": 2}})
     await write(
@@ -400,7 +400,7 @@ async def test_a_record_that_the_plan_did_not_see_is_not_taken_over(harness: Act
         await harness.run(RecordActivities(harness.tools).claim_replacement_record, other)
 
 
-async def test_claiming_twice_is_claiming_once(harness: ActivityHarness) -> None:
+async def test_claiming_the_record_is_idempotent(harness: ActivityHarness) -> None:
     """The second claim succeeds, and leaves the ConfigMap as it is: the same UID, resourceVersion and content."""
     await harness.claim()
     await write(harness, furthest=Phase.CLEANING, new_member_id="b2")
@@ -429,7 +429,7 @@ async def test_a_compensation_writes_the_record_again_where_it_is_gone(harness: 
     ("chain", "refusal"),
     [(Chain.CLOSED, LockLost), (Chain.SUCCEEDED_BY, LockLost), (Chain.UNKNOWN, NotYet)],
 )
-async def test_a_record_that_went_last_is_not_written_again(
+async def test_record_is_not_recreated_after_the_run_has_deleted_it(
     harness: ActivityHarness, chain: Chain, refusal: type[Exception]
 ) -> None:
     """A frozen worker wakes up when its run has ended: no record and no cordon come back."""
@@ -450,17 +450,17 @@ async def test_deleting_the_record_comes_last_and_is_idempotent(harness: Activit
 
 
 def the_reset(harness: ActivityHarness, **changes: object) -> UncordonInput:
-    """An order to go back, of a run that is a reset of the one that has the record."""
+    """Return a rollback step input of a run that is a reset of the record's owner."""
     harness.runs.newest["the-reset"] = True
     fence = harness.fence(9, Phase.ROLLING_BACK, run_id="the-reset", **changes)
     return UncordonInput(target=harness.target, fence=fence)
 
 
 @pytest.mark.parametrize("recorded", [True, False])
-async def test_a_reset_puts_nothing_back_before_it_knows_all_that_was_begun(
+async def test_reset_run_restores_nothing_until_it_knows_all_earlier_changes(
     harness: ActivityHarness, recorded: bool
 ) -> None:
-    """Not even where the record is gone; and nothing in it is written over by the pins of the reset."""
+    """This also holds if the record is gone; and the reset run's target overwrites nothing in the record."""
     if recorded:
         await harness.claim()
         before = await read(harness)
@@ -476,8 +476,8 @@ async def test_a_reset_puts_nothing_back_before_it_knows_all_that_was_begun(
         assert await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster) is None
 
 
-async def test_a_reset_gives_up_every_node_that_the_user_cluster_has(harness: ActivityHarness) -> None:
-    """Its pod has moved from the node of a run that was reset; what others hold stays theirs."""
+async def test_reset_run_releases_every_node_locked_by_its_user_cluster(harness: ActivityHarness) -> None:
+    """The pod has moved off the node that the earlier run locked; the locks of other user clusters stay."""
     await harness.claim()
     node = NodeActivities(harness.tools)
     await harness.run(node.cordon_node, harness.input(StepInput, Phase.DRAINING))
@@ -491,7 +491,7 @@ async def test_a_reset_gives_up_every_node_that_the_user_cluster_has(harness: Ac
     assert not await is_cordoned(harness)
 
 
-async def test_a_further_node_that_takes_no_patch_does_not_keep_the_rest_from_going_back(
+async def test_failed_patch_of_an_additional_node_does_not_block_the_rollback(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refused(*_: object) -> None:
@@ -507,7 +507,7 @@ async def test_a_further_node_that_takes_no_patch_does_not_keep_the_rest_from_go
     assert f"{harness.target.node} could not be released: 403 Forbidden: a webhook says no" in done.note
 
 
-async def test_a_reset_recalls_the_pins_by_which_something_was_begun(harness: ActivityHarness) -> None:
+async def test_reset_run_recalls_the_target_of_the_earlier_changes(harness: ActivityHarness) -> None:
     """A pod that moved was evicted from another node than the one that the reset knows."""
     recall = EtcdMemberActivities(harness.tools).recall_what_was_begun
     input = the_reset(harness)
@@ -519,8 +519,8 @@ async def test_a_reset_recalls_the_pins_by_which_something_was_begun(harness: Ac
     assert (await harness.run(recall, input)).target == harness.target, "a record of an older release"
 
 
-async def test_a_reset_that_recalls_a_removal_has_no_way_back(harness: ActivityHarness) -> None:
-    """Not even where an order of a hold, which passes the fence, has made the record the reset's own."""
+async def test_reset_run_that_recalls_a_removal_cannot_roll_back(harness: ActivityHarness) -> None:
+    """This also holds if a step of a hold, which passes the fence, has made the reset run the record's owner."""
     await harness.claim()
     await write(harness, furthest=Phase.REMOVING, run_id="the-reset")
     recalled = await harness.run(
@@ -529,7 +529,7 @@ async def test_a_reset_that_recalls_a_removal_has_no_way_back(harness: ActivityH
     assert (recalled.can_roll_back, recalled.furthest) == (False, Phase.REMOVING)
 
 
-async def test_a_record_that_says_past_the_removal_needs_no_survivors_word(harness: ActivityHarness) -> None:
+async def test_record_past_the_removal_is_trusted_without_asking_survivors(harness: ActivityHarness) -> None:
     await harness.claim()
     await write(harness, furthest=Phase.CLEANING)
     recalled = await harness.run(
@@ -538,7 +538,7 @@ async def test_a_record_that_says_past_the_removal_needs_no_survivors_word(harne
     assert (recalled.can_roll_back, recalled.is_removed) == (False, True)
 
 
-async def test_somebody_elses_record_is_nothing_to_recall(harness: ActivityHarness) -> None:
+async def test_record_of_another_replacement_is_not_recalled(harness: ActivityHarness) -> None:
     recall = EtcdMemberActivities(harness.tools).recall_what_was_begun
     await harness.claim()
     with pytest.raises(LockLost, match="belongs to"):
@@ -555,10 +555,10 @@ async def in_an_activity(block: object) -> None:
 
 
 @pytest.mark.parametrize("answered", [True, False])
-async def test_a_step_that_is_stopped_between_its_changes_gives_the_record_up_at_once(
+async def test_step_cancelled_between_changes_releases_the_record_at_once(
     harness: ActivityHarness, answered: bool
 ) -> None:
-    """One whose last change has no answer yet keeps it, until that change can take effect no more."""
+    """A step whose last change is still in flight keeps the lock until that change can no longer take effect."""
     await harness.claim()
 
     async def stopped() -> None:
@@ -574,8 +574,8 @@ async def test_a_step_that_is_stopped_between_its_changes_gives_the_record_up_at
     assert (record.until <= now()) is answered
 
 
-async def test_a_patch_that_has_its_answer_is_not_under_way_any_more(harness: ActivityHarness) -> None:
-    """What is stopped behind it, like the guard of a hold, gives the record up, and the next order need not wait."""
+async def test_answered_patch_is_no_longer_in_flight(harness: ActivityHarness) -> None:
+    """A step cancelled afterwards, such as a hold's guard, releases the record, so the next step need not wait."""
     await harness.claim()
 
     async def stopped() -> None:
@@ -593,13 +593,13 @@ async def test_a_patch_that_has_its_answer_is_not_under_way_any_more(harness: Ac
 
 
 async def take_by_hand(harness: ActivityHarness) -> None:
-    """What the words of the record tell a person to do first."""
+    """Take the record over, as the first of its manual instructions does."""
     name, namespace = SETTINGS.record, harness.target.user_cluster
     taken = {"op": "add", "path": f"/data/{TAKEN_BY_HAND}", "value": "ann"}
     await harness.cluster.patch(CONFIG_MAP, name, namespace, [taken])
 
 
-async def test_a_record_that_a_person_has_taken_lets_no_order_change_anything(
+async def test_no_step_changes_anything_after_a_person_took_the_record(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await harness.claim()
@@ -634,7 +634,7 @@ async def test_a_record_that_a_person_has_taken_cannot_be_claimed(harness: Activ
 
 
 async def test_a_first_removal_whose_record_is_gone_was_certainly_not_sent(harness: ActivityHarness) -> None:
-    """Then there is a way back; a later attempt cannot know what the one before it has sent."""
+    """A rollback is then possible; a later attempt cannot know what the previous attempt has sent."""
     remove = EtcdMemberActivities(harness.tools).remove_member
     input = harness.input(StepInput, Phase.SNAPSHOTTING)
     with pytest.raises(RemovalDidNotStart, match="somebody deleted the record"):
@@ -654,7 +654,7 @@ async def test_a_first_removal_whose_record_is_gone_was_certainly_not_sent(harne
 
 
 @pytest.mark.parametrize(("furthest", "error"), FURTHEST)
-async def test_a_record_that_is_lost_right_before_the_removal(
+async def test_removal_is_not_sent_if_the_record_is_deleted_right_before_it(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, furthest: Phase, error: type[Exception]
 ) -> None:
     """Nothing was sent by this attempt, nor by an earlier one, as the record said while it was there."""
@@ -692,14 +692,14 @@ def before_the_removal(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.parametrize("phase", [Phase.PROTECTING, Phase.HELD])
 @pytest.mark.parametrize(("is_lost", "error"), [(True, RemovalDidNotStart), (False, NotYet)])
-async def test_a_removal_sent_before_a_hold_or_by_an_earlier_run_is_no_reason_to_send_another_unseen(
+async def test_removal_sent_before_a_hold_or_by_an_earlier_run_is_not_resent_unchecked(
     harness: ActivityHarness,
     monkeypatch: pytest.MonkeyPatch,
     phase: Phase,
     is_lost: bool,
     error: type[Exception],
 ) -> None:
-    """The last look was before that one: nothing is sent while it may be applied, nor where the world has moved."""
+    """The last check predates that removal: none is sent while it may still apply, or if the cluster changed."""
     await harness.claim()
     await write(harness, furthest=Phase.REMOVING, phase=phase)
     activities = before_the_removal(harness, monkeypatch)
@@ -722,7 +722,7 @@ async def test_a_removal_sent_before_a_hold_or_by_an_earlier_run_is_no_reason_to
     ("said", "error"),
     [(NotSent("the rate limit has no turn"), NotSent), (NotStarted("refused with 403"), RemovalDidNotStart)],
 )
-async def test_a_removal_that_was_not_sent_leaves_the_way_back_and_one_that_had_no_turn_comes_again(
+async def test_unsent_removal_allows_a_rollback_and_is_retried_if_rate_limited(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, said: Exception, error: type[Exception]
 ) -> None:
     await harness.claim()
@@ -746,10 +746,10 @@ async def test_a_removal_that_was_not_sent_leaves_the_way_back_and_one_that_had_
     assert (await read(harness))[1].furthest is Phase.DRAINING
 
 
-async def test_a_removal_is_sent_once_more_only_into_the_world_of_the_plan(
+async def test_removal_is_resent_only_if_the_cluster_still_matches_the_plan(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The attempt before has ended between `removing` and the end of its command: it may be applied, or never be."""
+    """The previous attempt ended between `removing` and the end of its command, which may or may not be applied."""
     await harness.claim()
     await write(harness, furthest=Phase.REMOVING, phase=Phase.REMOVING)
     activities = before_the_removal(harness, monkeypatch)
@@ -763,7 +763,7 @@ async def test_a_removal_is_sent_once_more_only_into_the_world_of_the_plan(
     assert (await read(harness))[1].furthest is Phase.REMOVING
 
 
-async def test_one_survivor_that_had_no_turn_may_be_asked_again_though_the_others_are_gone(
+async def test_rate_limited_survivor_can_be_retried_though_the_others_are_gone(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     activities = EtcdMemberActivities(harness.tools)
@@ -778,7 +778,7 @@ async def test_one_survivor_that_had_no_turn_may_be_asked_again_though_the_other
     assert not said
 
 
-async def test_a_member_that_somebody_else_has_removed_leaves_no_way_back(
+async def test_no_rollback_if_somebody_else_has_removed_the_member(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Even if the checks of a first attempt refuse: a rollback would bring back the pod without its member."""
@@ -803,7 +803,7 @@ LAST_LOOKS = ("recheck_before_change", "must_be_silent")
 
 
 @pytest.mark.parametrize("refusing", LAST_LOOKS)
-async def test_each_part_of_the_last_look_keeps_the_removal_from_being_sent(
+async def test_each_final_check_can_prevent_the_removal(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, refusing: str
 ) -> None:
     await harness.claim()

@@ -35,7 +35,7 @@ FLAG = FlagPlace(
 
 @pytest.fixture
 async def by_config_map(harness: ActivityHarness) -> ActivityHarness:
-    """A StatefulSet that takes the flag from a ConfigMap of which a tool takes care."""
+    """A StatefulSet that takes the flag from a ConfigMap managed by a tool."""
     namespace = harness.target.user_cluster
     metadata = {"name": ORIGINAL, "labels": {"app.kubernetes.io/managed-by": "Helm"}}
     data = {STATE: "new", "ETCD_NAME": "new"}
@@ -111,7 +111,7 @@ async def test_a_pod_that_is_not_restarted_keeps_the_copy_as_long_as_it_lives(
 async def test_a_copy_that_somebody_deletes_while_a_member_is_missing_is_made_again(
     by_config_map: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *, flag: bool
 ) -> None:
-    """Also once the flag is restored: the new member starts with the copy until its own restart."""
+    """This also holds once the flag is restored: the new member uses the copy until its own restart."""
     harness = by_config_map
     monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
     await harness.run(StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput))
@@ -156,10 +156,10 @@ async def test_an_object_with_the_name_of_the_copy_that_is_not_ours_is_left_alon
 
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("key", [STATE, "etcd.yaml"])
-async def test_a_person_makes_the_same_copy(
+async def test_manual_instructions_create_the_same_copy(
     by_config_map: ActivityHarness, control_plane: ControlPlane, key: str
 ) -> None:
-    """By the commands of the record, if somebody has deleted it; they also tell with which one a pod has started."""
+    """The record's commands recreate a deleted copy, and show which ConfigMap a pod has started with."""
     harness, namespace = by_config_map, by_config_map.target.user_cluster
     file = 'name: \'a\'\n# "quoted" & <odd> 100%\ninitial-cluster-state: "new"\n'
     more: Patch = [{"op": "add", "path": "/data/etcd.yaml", "value": file}]

@@ -30,7 +30,7 @@ echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential"
 
 
 class Server:
-    """Answers below a path, to those who are known."""
+    """A server that answers below a path prefix, to known clients only."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -197,7 +197,7 @@ def plugin(server: Server, **more: Any) -> dict[str, Any]:
     return {"exec": {"apiVersion": version, "command": "./login.sh", "env": variables, **more}}
 
 
-async def test_a_plugin_is_run_again_after_a_401_and_its_words_are_passed_on(server: Server) -> None:
+async def test_plugin_is_run_again_after_a_401_and_its_error_is_reported(server: Server) -> None:
     kubeconfig = server.kubeconfig(plugin(server))
 
     def renewed() -> None:
@@ -250,14 +250,14 @@ async def test_oidc_tokens_are_renewed_and_written_back(server: Server) -> None:
         ({"auth-provider": {"name": "azure"}}, "use its exec plugin"),
     ],
 )
-async def test_what_cannot_work_is_said_at_the_start(
+async def test_unusable_credentials_are_reported_at_startup(
     server: Server, user: dict[str, Any], sentence: str
 ) -> None:
     with pytest.raises(ConfigException, match=sentence):
         await connect(server.kubeconfig(user), None)
 
 
-async def test_who_has_no_credentials_is_told_so_though_anybody_may_read_the_version(server: Server) -> None:
+async def test_missing_credentials_are_reported_even_if_the_version_is_public(server: Server) -> None:
     what = (
         'selfsubjectaccessreviews.authorization.k8s.io is forbidden: User "system:anonymous" cannot create it'
     )
@@ -280,7 +280,7 @@ async def test_who_has_no_credentials_is_told_so_though_anybody_may_read_the_ver
         await nobody.close()
 
 
-async def test_a_user_may_act_as_another_one(server: Server) -> None:
+async def test_user_can_impersonate_another_user(server: Server) -> None:
     headers: dict[str, list[str]] = {}
 
     async def note(request: web.BaseRequest) -> web.Response:

@@ -1,4 +1,4 @@
-"""The janitor's hands: which records it takes, which it leaves alone, and that two of them never act at once."""
+"""The janitor's activities: which records it takes over, which it leaves, and that two janitors never act at once."""
 
 import asyncio
 import uuid
@@ -120,7 +120,7 @@ async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
     )
     await until(
         lambda: worker.permitted("get", "", "configmaps", scratch.namespace)
-    )  # the authorizer hears of it
+    )  # until the authorizer has the new rule
     settings = Settings(namespaces=["deleted-with-its-roles", scratch.namespace])
     janitor = Janitor(interrupted, replace(interrupted.tools, cluster=worker, settings=settings))
     found = await janitor.run(janitor.steps.find_interrupted_replacements, Search())
@@ -136,7 +136,7 @@ async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
         (Chain.UNKNOWN, JanitorAction.UNKNOWN),
     ],
 )
-async def test_the_verdict_is_what_its_temporal_says(
+async def test_verdict_follows_the_state_of_the_run_in_temporal(
     interrupted: ActivityHarness, chain: Chain, verdict: JanitorAction
 ) -> None:
     interrupted.runs.states[interrupted.run_id] = chain
@@ -145,8 +145,10 @@ async def test_the_verdict_is_what_its_temporal_says(
     assert found.first_run_id == interrupted.run_id
 
 
-async def test_an_earlier_run_of_its_own_id_is_closed(interrupted: ActivityHarness) -> None:
-    """A janitor that was terminated left a record under this very id: the one that runs under it is the next."""
+async def test_earlier_run_with_the_janitors_own_workflow_id_counts_as_closed(
+    interrupted: ActivityHarness,
+) -> None:
+    """A terminated janitor left a record under this workflow id, and the run under that id now is its successor."""
     interrupted.runs.states[interrupted.run_id] = Chain.SUCCEEDED_BY
     janitor = Janitor(interrupted)
     await write(interrupted, workflow_id=janitor.workflow_id)
@@ -154,8 +156,10 @@ async def test_an_earlier_run_of_its_own_id_is_closed(interrupted: ActivityHarne
     await janitor.take_over()
 
 
-async def test_what_the_run_before_a_reset_has_taken_is_gone_on_with(interrupted: ActivityHarness) -> None:
-    """Its late attempt took the record over when the reset run had not looked yet: else nobody would go on."""
+async def test_reset_janitor_continues_with_a_record_taken_before_the_reset(
+    interrupted: ActivityHarness,
+) -> None:
+    """A stale attempt took the record over before the reset run had read it; no other run would continue."""
     janitor = Janitor(interrupted)
     await janitor.take_over()
     interrupted.runs.states[janitor.fence().first_run_id] = Chain.RUNNING
@@ -174,8 +178,10 @@ async def test_a_record_with_an_outcome_is_left_to_the_next_start(interrupted: A
         await janitor.take_over()
 
 
-async def test_a_person_may_have_put_back_what_has_an_outcome(interrupted: ActivityHarness) -> None:
-    """Its member may have recovered: then nothing is left to be replaced, and no next start goes on from there."""
+async def test_person_can_request_the_restore_of_a_record_with_an_outcome(
+    interrupted: ActivityHarness,
+) -> None:
+    """The member may have recovered: then there is nothing to replace, and no later run would continue."""
     await write(interrupted, outcome=Outcome.LEFT_INCOMPLETE, reason="abandoned")
     janitor = Janitor(interrupted)
     taken = await janitor.take_over(by_hand="it has recovered")
@@ -201,7 +207,7 @@ async def test_a_record_that_a_person_has_taken_is_left_alone(interrupted: Activ
 
 
 @pytest.mark.parametrize("data", [{}, {"record.json": "{"}, {"record.json": '{"phase": "draining"}'}])
-async def test_what_cannot_be_read_does_not_keep_the_others_from_being_found(
+async def test_unreadable_record_does_not_hide_the_others(
     interrupted: ActivityHarness, data: dict[str, str]
 ) -> None:
     config_map, _ = await read(interrupted)
@@ -243,7 +249,7 @@ async def test_the_next_run_may_act_and_the_old_one_may_not(interrupted: Activit
     assert not await is_cordoned(interrupted)
 
 
-async def test_an_answer_that_was_lost_is_given_again(interrupted: ActivityHarness) -> None:
+async def test_take_over_is_idempotent(interrupted: ActivityHarness) -> None:
     janitor = Janitor(interrupted)
     first = await janitor.take_over()
     again = await janitor.take_over()
@@ -254,7 +260,7 @@ async def test_an_answer_that_was_lost_is_given_again(interrupted: ActivityHarne
     )
 
 
-async def test_of_two_janitors_one_is_told_that_it_lost(interrupted: ActivityHarness) -> None:
+async def test_only_one_of_two_janitors_gets_the_record(interrupted: ActivityHarness) -> None:
     both = [Janitor(interrupted), Janitor(interrupted)]
     results = await asyncio.gather(*(one.take_over() for one in both), return_exceptions=True)
     lost = [result for result in results if isinstance(result, LockLost)]
@@ -265,17 +271,19 @@ async def test_of_two_janitors_one_is_told_that_it_lost(interrupted: ActivityHar
 
 
 @pytest.mark.parametrize("chain", [Chain.RUNNING, Chain.SUCCEEDED_BY, Chain.UNKNOWN])
-async def test_a_chain_that_is_not_known_to_be_closed_keeps_its_record(
+async def test_record_is_not_taken_over_unless_its_workflow_is_known_to_be_closed(
     interrupted: ActivityHarness, chain: Chain
 ) -> None:
-    """Judged closed a moment ago, and reset, or started anew, since."""
+    """The workflow was closed at the verdict, but has been reset or started again since."""
     interrupted.runs.states[interrupted.run_id] = chain
     with pytest.raises(LockLost, match="is not closed"):
         await Janitor(interrupted).take_over()
     assert (await read(interrupted))[1].first_run_id == interrupted.run_id
 
 
-async def test_by_hand_only_what_nobody_can_say_is_taken(interrupted: ActivityHarness) -> None:
+async def test_manual_take_over_accepts_an_unknown_run_but_not_a_running_one(
+    interrupted: ActivityHarness,
+) -> None:
     janitor = Janitor(interrupted)
     interrupted.runs.states[interrupted.run_id] = Chain.RUNNING
     with pytest.raises(LockLost, match="is not closed: running"):
@@ -286,7 +294,7 @@ async def test_by_hand_only_what_nobody_can_say_is_taken(interrupted: ActivityHa
     assert "its Temporal burnt down (ann)" in record.reason
 
 
-async def test_the_record_of_another_temporal_becomes_one_of_ours(interrupted: ActivityHarness) -> None:
+async def test_record_of_another_temporal_can_be_adopted(interrupted: ActivityHarness) -> None:
     await write(interrupted, temporal_cluster_id="temporal-2")
     interrupted.runs.states[interrupted.run_id] = Chain.UNKNOWN
     await Janitor(interrupted).take_over(by_hand="gone")
@@ -294,7 +302,7 @@ async def test_the_record_of_another_temporal_becomes_one_of_ours(interrupted: A
     assert record.temporal_cluster_id == interrupted.tools.temporal.cluster_id
 
 
-async def test_it_waits_until_the_last_attempt_of_the_old_run_can_act_no_more(
+async def test_take_over_waits_until_the_old_runs_last_attempt_can_no_longer_act(
     interrupted: ActivityHarness,
 ) -> None:
     until = now() + timedelta(seconds=2)
@@ -303,7 +311,7 @@ async def test_it_waits_until_the_last_attempt_of_the_old_run_can_act_no_more(
     assert now() >= until
 
 
-async def test_an_attempt_that_wakes_up_late_finds_that_it_lost_the_record(
+async def test_stale_attempt_that_wakes_up_finds_the_lock_lost(
     interrupted: ActivityHarness,
 ) -> None:
     sleeper = Attempt(interrupted.tools, interrupted.input(StepInput, Phase.DRAINING))
@@ -318,12 +326,14 @@ async def test_an_attempt_that_wakes_up_late_finds_that_it_lost_the_record(
     await asyncio.wait_for(ActivityEnvironment().run(sleep_and_wake), 60)
 
 
-async def test_a_record_that_is_gone_is_nothing_to_take(harness: ActivityHarness) -> None:
+async def test_deleted_record_is_not_taken_over(harness: ActivityHarness) -> None:
     with pytest.raises(LockLost, match="there is no record"):
         await Janitor(harness).take_over()
 
 
-async def test_a_record_of_another_run_is_not_the_one_that_was_judged(interrupted: ActivityHarness) -> None:
+async def test_record_that_changed_owner_since_the_verdict_is_not_taken_over(
+    interrupted: ActivityHarness,
+) -> None:
     with pytest.raises(LockLost, match="the record belongs to"):
         await Janitor(interrupted).take_over(from_first_run="the-one-before")
 
@@ -347,7 +357,7 @@ async def test_a_record_that_was_lost_and_written_again_gets_its_backup_from_the
 
 
 class TestStuck:
-    """A record that stands still: nobody's to take, but the survivors get their budget, and the alarm is raised."""
+    """A record without progress is not taken over, but the survivors get a PDB, and an alert is raised."""
 
     @pytest.mark.parametrize("chain", [Chain.RUNNING, Chain.SUCCEEDED_BY, Chain.UNKNOWN])
     async def test_a_record_without_progress_is_stuck(
@@ -359,18 +369,16 @@ class TestStuck:
         assert found.verdict is JanitorAction.STUCK
         assert "no progress in phase draining for 2880 minutes" in found.reason
 
-    async def test_one_that_holds_waits_for_people(self, interrupted: ActivityHarness) -> None:
+    async def test_held_run_is_not_stuck(self, interrupted: ActivityHarness) -> None:
         interrupted.runs.states[interrupted.run_id] = Chain.RUNNING
         await write(interrupted, updated_at=now() - LONG_AGO, phase=Phase.HELD)
         assert (await Janitor(interrupted).judge()).verdict is JanitorAction.RUNNING
 
-    async def test_one_that_was_interrupted_long_ago_is_restored_all_the_same(
-        self, interrupted: ActivityHarness
-    ) -> None:
+    async def test_run_interrupted_long_ago_is_still_restored(self, interrupted: ActivityHarness) -> None:
         await write(interrupted, updated_at=now() - LONG_AGO)
         assert (await Janitor(interrupted).judge()).verdict is JanitorAction.INTERRUPTED
 
-    async def test_it_gets_a_budget_where_there_is_none(
+    async def test_missing_pdb_is_created(
         self, interrupted: ActivityHarness, caplog: pytest.LogCaptureFixture
     ) -> None:
         before = await read(interrupted)
@@ -381,7 +389,7 @@ class TestStuck:
         assert await read(interrupted) == before, "the record is not taken, and not even touched"
         assert [line.levelname for line in caplog.records if "no progress" in line.message] == ["ERROR"]
 
-    async def test_a_budget_that_stands_is_left_as_it_is(self, interrupted: ActivityHarness) -> None:
+    async def test_existing_pdb_is_left_unchanged(self, interrupted: ActivityHarness) -> None:
         other = manifest(interrupted) | {"spec": {"maxUnavailable": 0, "selector": {}}}
         await interrupted.cluster.create(PDB, other, interrupted.target.user_cluster)
         assert await Janitor(interrupted).protect() == "PodDisruptionBudget kube-etcd-pdb exists"
@@ -389,6 +397,6 @@ class TestStuck:
         assert budget is not None
         assert budget["spec"]["maxUnavailable"] == 0
 
-    async def test_without_a_backup_there_is_nothing_to_make(self, interrupted: ActivityHarness) -> None:
+    async def test_no_pdb_is_created_without_a_backup(self, interrupted: ActivityHarness) -> None:
         await write(interrupted, backup=None)
         assert await Janitor(interrupted).protect() == "the record has no backup of a PodDisruptionBudget"

@@ -1,4 +1,4 @@
-"""The budget: backed up, taken away, replaced by a stricter one, and back exactly as it was."""
+"""The PodDisruptionBudget is backed up, deleted, replaced by a stricter one, and restored exactly."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -48,7 +48,7 @@ def as_it_was(found: Object | None) -> bool:
     )
 
 
-async def test_it_goes_and_comes_back_as_it_was_and_each_step_can_be_repeated(
+async def test_pdb_is_deleted_and_restored_and_each_step_is_idempotent(
     harness: ActivityHarness,
 ) -> None:
     activities, backup = await with_budget(harness)
@@ -83,7 +83,7 @@ async def test_a_budget_that_was_kept_is_the_same_object_afterwards(harness: Act
     assert found["metadata"]["uid"] == harness.target.pdb_uid
 
 
-async def test_it_comes_back_where_nothing_stands_in_its_place(harness: ActivityHarness) -> None:
+async def test_pdb_is_restored_if_no_temporary_pdb_exists(harness: ActivityHarness) -> None:
     activities, backup = await with_budget(harness)
     await harness.run(
         activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
@@ -120,7 +120,7 @@ async def test_somebody_elses_budget_is_left_and_reported(harness: ActivityHarne
     assert "left as it is" in done.left[0]
 
 
-async def test_where_there_was_none_the_temporary_one_goes_again(harness: ActivityHarness) -> None:
+async def test_temporary_pdb_is_deleted_if_there_was_no_original(harness: ActivityHarness) -> None:
     await harness.claim()
     activities = PodDisruptionBudgetActivities(harness.tools)
     backed_up = await harness.run(activities.back_up_pod_disruption_budget, harness.input(StepInput))
@@ -138,7 +138,7 @@ async def test_where_there_was_none_the_temporary_one_goes_again(harness: Activi
     assert (await budget(harness) is not None, done.left) == (True, []), "the person has applied it"
 
 
-async def test_an_owner_that_is_gone_is_not_named_again(harness: ActivityHarness) -> None:
+async def test_owner_reference_to_a_deleted_owner_is_not_restored(harness: ActivityHarness) -> None:
     """A reference that points nowhere would have the garbage collector delete the budget at once."""
     activities, backup = await with_budget(harness)
     await harness.run(
@@ -161,7 +161,7 @@ async def test_an_owner_that_is_gone_is_not_named_again(harness: ActivityHarness
     assert [owner["name"] for owner in found["metadata"]["ownerReferences"]] == ["kube-etcd"]
 
 
-async def test_a_run_that_was_reset_to_before_the_backup_has_what_its_predecessor_wrote_down(
+async def test_run_reset_to_before_the_backup_uses_the_recorded_backup(
     harness: ActivityHarness,
 ) -> None:
     activities, backup = await with_budget(harness)
@@ -176,10 +176,10 @@ async def test_a_run_that_was_reset_to_before_the_backup_has_what_its_predecesso
     assert as_it_was(await budget(harness))
 
 
-async def test_without_a_backup_in_the_order_the_one_in_the_record_comes_back(
+async def test_recorded_backup_is_restored_if_the_step_input_has_none(
     harness: ActivityHarness,
 ) -> None:
-    """A resuming run that is stopped before its backup has none to restore where its plan knew of none."""
+    """A resumed run that is stopped before its backup step has no backup of its own if its plan had none."""
     activities, backup = await with_budget(harness)
     await harness.run(
         activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
@@ -206,7 +206,7 @@ async def test_a_budget_that_somebody_deletes_before_the_backup_stops_the_run(
 
 
 @pytest.mark.parametrize("seconds_ago", [2, 60])
-async def test_a_deletion_whose_turn_came_late_watches_the_member_once_more_and_the_budget_stands(
+async def test_delayed_deletion_checks_the_member_again_before_deleting_the_pdb(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, seconds_ago: int
 ) -> None:
     activities, backup = await with_budget(harness)

@@ -1,4 +1,4 @@
-"""Whose record stands when a run looks once more on its way."""
+"""Whose changes the record describes when a run repeats its preflight."""
 
 import pytest
 
@@ -20,10 +20,10 @@ from tests.support.activity_harness import SETTINGS, ActivityHarness
         {"furthest": Phase.DRAINING},  # its own edit stands: a removal that it had sent proved lost
     ],
 )
-async def test_what_another_run_has_begun_is_taken_over_also_by_one_that_looks_once_more(
+async def test_repeated_preflight_takes_over_the_changes_of_another_run(
     harness: ActivityHarness, changes: dict[str, object]
 ) -> None:
-    """What it has edited is not how it was before, even if the next run, or the reset, has written the record since."""
+    """Another run's edits are not the original state, even if a later run has written the record since."""
     await harness.claim()
     config_map = await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster)
     assert config_map is not None

@@ -1,4 +1,4 @@
-"""The way to the API server: the proxy of the environment, as for kubectl, and nobody's passwords."""
+"""The client uses the environment's proxy settings as kubectl does, and sends no unrelated passwords."""
 
 import ssl
 from collections.abc import AsyncIterator
@@ -73,7 +73,7 @@ async def test_requests_and_commands_take_the_proxy_of_the_environment(
     assert [API_SERVER.endswith(host) for host in gate.asked] == [True, True]
 
 
-async def test_what_is_not_to_be_proxied_is_not(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_excluded_hosts_bypass_the_proxy(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTP_PROXY", "http://proxy.example:1")
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     assert await asked_of(gate.url) == "v1.34.4"
@@ -125,7 +125,7 @@ def test_no_proxy_is_read_as_kubectl_reads_it(
 
 
 async def refusals(configuration: Configuration) -> list[str]:
-    """Why there is no connection, as a request and a command say it."""
+    """Return the connection errors of a request and of an exec."""
     cluster = KubernetesCluster(configuration)
     said = []
     try:
@@ -138,7 +138,7 @@ async def refusals(configuration: Configuration) -> list[str]:
     return said
 
 
-async def test_a_proxy_that_refuses_the_connection_is_named_with_its_words() -> None:
+async def test_proxy_refusal_is_reported_with_its_message() -> None:
     async def refuse(request: web.BaseRequest) -> web.Response:
         return web.Response(status=403, reason="Port 6443 is blocked")
 
@@ -184,7 +184,7 @@ async def test_a_page_instead_of_a_websocket_is_a_refused_exec() -> None:
         ("127.0.0.1", False, "get local issuer certificate; set certificate-authority"),
     ],
 )
-async def test_a_certificate_that_does_not_fit_says_how_and_what_mends_it(
+async def test_certificate_error_names_the_cause_and_the_remedy(
     tmp_path: Path, name: str, trusted: bool, said: str
 ) -> None:
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

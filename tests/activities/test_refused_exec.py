@@ -1,4 +1,4 @@
-"""An exec that does not come through: the plan says why, in the words of who refused it, and what mends it."""
+"""If an exec is refused, the plan quotes the refusal and gives the remedy."""
 
 from __future__ import annotations
 
@@ -52,7 +52,9 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     return check
 
 
-async def test_a_right_is_missing(worker: AdminCluster, scratch: ScratchNamespace, node: str) -> None:
+async def test_missing_exec_right_is_reported(
+    worker: AdminCluster, scratch: ScratchNamespace, node: str
+) -> None:
     await grant(scratch, [Right("get", "", "pods")])
     check = await access(worker, scratch, node)
     said = f'pods "{POD}" is forbidden: User "{scratch.namespace}" cannot get resource "pods/exec"'
@@ -71,7 +73,7 @@ async def without_websockets(request: web.BaseRequest, server: Access) -> web.Re
         return web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
 
 
-async def test_a_proxy_does_not_pass_websockets(
+async def test_proxy_without_websocket_support_is_reported(
     control_plane: ControlPlane, scratch: ScratchNamespace, node: str, tmp_path: Path
 ) -> None:
     server = read_kubeconfig(control_plane.kubeconfig)

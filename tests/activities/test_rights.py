@@ -41,7 +41,7 @@ async def until(
     warnings: int = 3,
     flag: FlagPlace = IN_ARGUMENTS,
 ) -> Check:
-    """Ask until the authorizer has heard of the new rules, and once more: it may hear of them between two questions."""
+    """Poll until the authorizer has the new rules, and once more: they may arrive between two requests."""
     tools, heard = Toolbox(worker, SETTINGS, IDENTITY, harness.tools.runs), False
     async with asyncio.timeout(30):
         while True:
@@ -86,7 +86,7 @@ async def test_each_right_that_is_missing_is_named_and_no_other(
     await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK, warnings=0)
 
 
-async def test_those_on_the_copy_of_a_config_map_are_needed_where_it_has_the_flag(
+async def test_rights_on_the_config_map_copy_are_needed_if_the_flag_is_in_a_config_map(
     scratch: ScratchNamespace, worker: AdminCluster, harness: ActivityHarness
 ) -> None:
     await grant(scratch, rights(SETTINGS, scratch.namespace, whole_node=True))
@@ -99,10 +99,10 @@ async def test_those_on_the_copy_of_a_config_map_are_needed_where_it_has_the_fla
     await until(worker, scratch, harness, lambda check: check.verdict is Verdict.OK, flag=IN_CONFIG_MAP)
 
 
-async def test_the_rights_for_what_is_optional_are_named(
+async def test_missing_rights_for_optional_features_are_named(
     scratch: ScratchNamespace, worker: AdminCluster, harness: ActivityHarness
 ) -> None:
-    """The worker has none, and is asked for a new volume of another product's etcd."""
+    """The worker has none of these rights, and is asked for a new volume of another product's etcd."""
     space = scratch.namespace
     tools = Toolbox(worker, SETTINGS, IDENTITY, harness.tools.runs)
     request = ReplacementRequest(user_cluster=space, new_volume=True)
@@ -126,7 +126,7 @@ async def test_the_rights_for_what_is_optional_are_named(
 async def test_with_the_right_the_options_in_a_config_map_are_known(
     scratch: ScratchNamespace, worker: AdminCluster
 ) -> None:
-    """Without it they are named as not read, and the plan only warns of them."""
+    """Without the right, the plan only warns that the options were not read."""
     await scratch.create("configmaps", {"metadata": {"name": "options"}, "data": {"ETCD_NAME": "a"}})
     container = {"name": "etcd", "envFrom": [{"configMapRef": {"name": "options"}}]}
 

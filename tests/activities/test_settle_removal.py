@@ -1,4 +1,4 @@
-"""What became of a removal, if the member is removed in its turn: an earlier removal leaves no way back."""
+"""Settling an uncertain removal: if an earlier member was already removed, the run cannot roll back."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.support.stored_record import read, write
 
 @pytest.mark.parametrize("follows_earlier_removal", [False, True])
 @pytest.mark.parametrize("furthest", [Phase.REMOVING, Phase.REJOINING])
-async def test_one_that_is_lost_leaves_the_phase_before_it(
+async def test_lost_removal_resets_the_phase_unless_an_earlier_removal_took_effect(
     harness: ActivityHarness,
     monkeypatch: pytest.MonkeyPatch,
     *,

@@ -99,7 +99,7 @@ async def test_requests_and_commands_go_by_the_proxy_and_the_certificate_is_chec
         (None, {}, "Connection refused by destination host"),
     ],
 )
-async def test_what_the_proxy_says_reaches_the_person(
+async def test_error_of_the_proxy_is_reported(
     tmp_path: Path, login: tuple[str, str] | None, ports: dict[str, int], why: str
 ) -> None:
     async with SocksServer(ports, login).running() as socks:

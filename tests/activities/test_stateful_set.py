@@ -32,7 +32,9 @@ async def edit(harness: ActivityHarness, path: str, value: object) -> None:
     await harness.cluster.patch(STATEFUL_SET, "kube-etcd", harness.target.user_cluster, [operation])
 
 
-async def test_both_change_and_each_step_can_be_repeated(harness: ActivityHarness) -> None:
+async def test_flag_and_strategy_change_together_and_each_step_is_idempotent(
+    harness: ActivityHarness,
+) -> None:
     await harness.claim()
     activities = StatefulSetActivities(harness.tools)
     for _ in range(2):
@@ -45,7 +47,7 @@ async def test_both_change_and_each_step_can_be_repeated(harness: ActivityHarnes
 
 
 @pytest.mark.parametrize("annotations", [None, {"team": "a"}])
-async def test_the_service_names_new_pods_until_the_strategy_is_back(
+async def test_service_publishes_unready_pods_until_the_strategy_is_restored(
     harness: ActivityHarness, annotations: dict[str, str] | None
 ) -> None:
     """Otherwise the others would never find a member whose readiness probe asks whether it is in sync."""
@@ -78,12 +80,12 @@ async def test_the_service_names_new_pods_until_the_strategy_is_back(
             assert (found["metadata"].get("annotations") or None) == annotations
 
 
-async def test_a_service_that_may_not_be_changed_holds_up_no_way_back(harness: ActivityHarness) -> None:
+async def test_forbidden_service_change_does_not_block_the_rollback(harness: ActivityHarness) -> None:
     await harness.claim()
     await harness.run(StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput))
     harness.target = harness.target.model_copy(update={"service_to_widen": "peers"})
     activities = StatefulSetActivities(without_services(harness.tools))
-    with pytest.raises(Forbidden):  # before the removal there is a way back
+    with pytest.raises(Forbidden):  # before the removal the run can roll back
         await harness.run(activities.join_existing_on_delete, harness.input(StepInput))
     done = await harness.run(
         activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK)
@@ -95,7 +97,7 @@ async def test_a_service_that_may_not_be_changed_holds_up_no_way_back(harness: A
     assert await state(harness) == (EXISTING, {"type": "OnDelete"})
 
 
-async def test_a_late_change_of_the_service_finds_another_version(harness: ActivityHarness) -> None:
+async def test_stale_service_patch_meets_a_newer_resource_version(harness: ActivityHarness) -> None:
     spec = {"clusterIP": "None", "selector": {"app": "kube-etcd"}, "ports": [{"port": 2380}]}
     manifest = {"metadata": {"name": "late"}, "spec": spec}
     before = await harness.cluster.create(SERVICE, manifest, harness.target.user_cluster)
@@ -113,7 +115,7 @@ async def test_a_late_change_of_the_service_finds_another_version(harness: Activ
     ("path", "value"),
     [("/spec/template/spec/containers/0/args/1", EXISTING), ("/spec/updateStrategy", {"type": "OnDelete"})],
 )
-async def test_one_of_the_two_may_be_there_from_a_runbook_half_done(
+async def test_flag_or_strategy_may_already_be_set_by_a_half_done_runbook(
     harness: ActivityHarness, path: str, value: object
 ) -> None:
     await harness.claim()
@@ -164,7 +166,7 @@ async def test_a_template_that_is_not_the_one_of_the_plan_is_not_touched(harness
 async def test_the_compensation_moves_the_version_even_where_nothing_was_changed(
     harness: ActivityHarness,
 ) -> None:
-    """A late first patch tests the resourceVersion: so it must not be the one that the patch has read."""
+    """A stale first patch tests the resourceVersion, which must therefore differ from the one that it has read."""
     await harness.claim()
     before = await harness.stateful_set()
     late = harness.input(StepInput)
@@ -194,7 +196,7 @@ async def test_a_flag_that_somebody_else_changed_is_left_and_reported(
     assert "a rollout would restart kube-etcd-0" in done.left[1]
 
 
-async def test_a_stateful_set_that_was_made_anew_leaves_nothing_to_put_back(harness: ActivityHarness) -> None:
+async def test_recreated_stateful_set_needs_no_restore(harness: ActivityHarness) -> None:
     await harness.claim()
     harness.target = harness.target.model_copy(update={"stateful_set_uid": "another"})
     activities = StatefulSetActivities(harness.tools)
@@ -204,7 +206,7 @@ async def test_a_stateful_set_that_was_made_anew_leaves_nothing_to_put_back(harn
     assert done.note.startswith("nothing to do")
 
 
-async def test_where_nothing_would_bring_the_pod_back_it_is_not_replaced(harness: ActivityHarness) -> None:
+async def test_pod_is_not_deleted_if_it_would_not_be_recreated(harness: ActivityHarness) -> None:
     await harness.claim()
     await edit(harness, "/spec/replicas", 1)  # the failed replica is kube-etcd-1
     restart = RestartActivities(harness.tools)
@@ -228,10 +230,10 @@ async def test_a_successor_that_would_carry_the_flag_of_somebody_else_is_not_wai
     assert "the new pod would have --initial-cluster-state=other" in done.left[0]
 
 
-async def test_no_pod_is_waited_for_that_cannot_be_made(
+async def test_pod_that_cannot_be_created_is_not_waited_for(
     harness: ActivityHarness, scratch: ScratchNamespace
 ) -> None:
-    """Its claim is being deleted, and the utility Pod, which holds the volume, goes last."""
+    """The pod's claim is being deleted, and the utility Pod, which holds the volume, is deleted last."""
     await harness.claim()
     await edit(harness, "/spec/replicas", 3)
     claim = scratch.claim(harness.target.claim)
@@ -285,7 +287,7 @@ async def test_another_edit_of_the_template_is_noticed(harness: ActivityHarness)
         await must_be_edited(harness.tools, harness.target)
 
 
-async def test_a_rollout_of_somebody_else_is_not_set_off_by_the_rollback(
+async def test_rollback_does_not_start_somebody_elses_rollout(
     harness: ActivityHarness, scratch: ScratchNamespace
 ) -> None:
     await harness.claim()
@@ -300,7 +302,7 @@ async def test_a_rollout_of_somebody_else_is_not_set_off_by_the_rollback(
     assert "a rollout would restart kube-etcd-0" in done.left[0]
 
 
-async def test_a_successor_that_nobody_makes_is_not_waited_for_without_end(
+async def test_wait_for_a_successor_that_is_never_created_times_out(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Under `OrderedReady` none is made while a lower ordinal is not Ready: a second member may have died."""

@@ -1,4 +1,4 @@
-"""The output of a command, handed on as it comes: whole only where a Status has ended it."""
+"""The output of a command is streamed, and counts as complete only if a Status has ended it."""
 
 import asyncio
 
@@ -43,7 +43,7 @@ async def stream(
     )
 
 
-async def test_bytes_go_to_the_sink_and_what_is_said_to_the_result(
+async def test_stdout_goes_to_the_sink_and_stderr_to_the_result(
     cluster: AdminCluster, scratch: ScratchNamespace, node: str
 ) -> None:
     await scratch.pod(nodeName=node)
@@ -54,7 +54,7 @@ async def test_bytes_go_to_the_sink_and_what_is_said_to_the_result(
     assert (ended.stdout, ended.stderr, ended.exit_code) == ("", "oh\n", 4)
 
 
-async def test_a_connection_that_breaks_in_the_middle_is_no_end(
+async def test_broken_connection_is_not_taken_for_the_end_of_the_output(
     cluster: AdminCluster, scratch: ScratchNamespace, node: str
 ) -> None:
     await scratch.pod("cut", nodeName=node)
@@ -64,7 +64,7 @@ async def test_a_connection_that_breaks_in_the_middle_is_no_end(
     assert got.output == b"so far"
 
 
-async def test_silence_has_a_limit_of_its_own(
+async def test_silent_command_has_its_own_timeout(
     cluster: AdminCluster, scratch: ScratchNamespace, node: str
 ) -> None:
     await scratch.pod("silent", nodeName=node)
@@ -98,7 +98,7 @@ async def test_a_command_that_goes_on_for_too_long_is_not_waited_for(
 async def test_an_error_of_the_sink_arrives_as_it_is(
     cluster: AdminCluster, scratch: ScratchNamespace, node: str
 ) -> None:
-    """A full disk is an OSError, as a broken connection is: the one must not pass for the other."""
+    """A full disk and a broken connection both raise OSError, and must not be confused."""
     await scratch.pod(nodeName=node)
 
     async def full(chunk: bytes) -> None:
@@ -109,7 +109,7 @@ async def test_an_error_of_the_sink_arrives_as_it_is(
 
 
 async def test_a_command_is_sent_once_though_its_connection_breaks_before_an_answer() -> None:
-    """It may have been started: aiohttp would send it again, and two of it would run."""
+    """The command may have started: if aiohttp sent it again, it would run twice."""
     sent: list[str] = []
 
     async def break_it(request: web.BaseRequest) -> web.Response:
@@ -128,7 +128,7 @@ async def test_a_command_is_sent_once_though_its_connection_breaks_before_an_ans
     assert sent == ["/api/v1/namespaces/n/pods/p/exec"]
 
 
-async def test_a_pod_that_is_not_there_never_started(
+async def test_exec_in_a_missing_pod_counts_as_not_started(
     cluster: AdminCluster, scratch: ScratchNamespace
 ) -> None:
     with pytest.raises(NotStarted):

@@ -39,7 +39,7 @@ async def guarded(harness: ActivityHarness) -> ActivityHarness:
 async def guard(
     harness: ActivityHarness, phase: Phase = Phase.REMOVING, furthest: Phase = Phase.PREFLIGHT
 ) -> AsyncIterator[asyncio.Future[object]]:
-    """Stand guard, or say that there is nothing to guard, and end it as Temporal does."""
+    """Run the guard, which may report that there is nothing to guard, and cancel it as Temporal does."""
     environment, stands = ActivityEnvironment(), asyncio.Event()
     environment.on_heartbeat = lambda said, *_: stands.set() if "waiting for" in str(said) else None
     input = harness.input(StepInput, phase)
@@ -81,14 +81,14 @@ def stands(harness: ActivityHarness) -> Callable[[Object | None], bool]:
     return holds
 
 
-async def test_a_strategy_that_somebody_restores_goes_back(guarded: ActivityHarness) -> None:
+async def test_guard_reapplies_a_reverted_strategy(guarded: ActivityHarness) -> None:
     async with guard(guarded):
         for _ in range(3):
             await patch(guarded, ROLLING)
             await until(guarded, stands(guarded))
 
 
-async def test_it_stands_also_while_another_replacement_has_the_node(guarded: ActivityHarness) -> None:
+async def test_guard_runs_while_another_replacement_has_locked_the_node(guarded: ActivityHarness) -> None:
     """A run that goes on after its removal may wait for hours here; the survivors are as few as in a hold."""
     await give_to(guarded, "another-cluster")
     input, environment = guarded.input(StepInput, Phase.CLEANING), ActivityEnvironment()
@@ -100,23 +100,23 @@ async def test_it_stands_also_while_another_replacement_has_the_node(guarded: Ac
     await asyncio.gather(waiting, return_exceptions=True)
 
 
-async def test_a_flag_that_somebody_restores_goes_back(guarded: ActivityHarness) -> None:
+async def test_guard_reapplies_a_reverted_flag(guarded: ActivityHarness) -> None:
     target = guarded.target
     async with guard(guarded):
         await patch(guarded, [{"op": "replace", "path": target.flag.path, "value": target.flag.original}])
         await until(guarded, stands(guarded))
 
 
-async def test_what_was_reverted_before_the_guard_came_goes_back_too(guarded: ActivityHarness) -> None:
+async def test_guard_reapplies_edits_reverted_before_it_started(guarded: ActivityHarness) -> None:
     await patch(guarded, ROLLING)
     async with guard(guarded):
         await until(guarded, stands(guarded))
 
 
-async def test_a_service_that_somebody_reverts_names_all_pods_again(
+async def test_guard_reapplies_a_reverted_service_edit(
     guarded: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also alone: an operator writes it after the StatefulSet."""
+    """Also if only the Service is reverted: an operator writes it after the StatefulSet."""
     monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
     namespace = guarded.target.user_cluster
     spec = {"clusterIP": "None", "selector": {"app": "kube-etcd"}, "ports": [{"port": 2380}]}
@@ -158,7 +158,7 @@ async def test_another_edit_is_left_as_it_is(guarded: ActivityHarness) -> None:
 
 
 async def test_nothing_is_guarded_before_the_removal(guarded: ActivityHarness) -> None:
-    """There a revert means roll back, never fight."""
+    """Before the removal, a reverted edit causes a rollback and is never reapplied."""
     await patch(guarded, ROLLING)
     async with guard(guarded, Phase.DRAINING) as ended:
         assert "nothing to guard" in (await asyncio.wait_for(ended, 30)).note  # type: ignore[attr-defined]
@@ -166,7 +166,7 @@ async def test_nothing_is_guarded_before_the_removal(guarded: ActivityHarness) -
 
 
 async def test_the_guard_ends_with_the_record(guarded: ActivityHarness) -> None:
-    """One whose record another has taken does not write any more."""
+    """A guard stops writing once its record is taken over."""
     async with guard(guarded):
         await patch(guarded, ROLLING)
         await until(guarded, stands(guarded))
@@ -180,7 +180,7 @@ async def test_the_guard_ends_with_the_record(guarded: ActivityHarness) -> None:
 
 
 @pytest.mark.parametrize("phase", [Phase.RESTORING, Phase.VERIFYING])
-async def test_what_came_back_once_the_new_member_is_a_voter_stays_so(
+async def test_flag_restored_after_the_promotion_stays_restored(
     guarded: ActivityHarness, phase: Phase
 ) -> None:
     target = guarded.target
@@ -201,8 +201,8 @@ async def test_a_strategy_that_is_back_once_the_new_member_is_a_voter_is_not_gua
     assert (await guarded.stateful_set())["spec"]["updateStrategy"] != ON_DELETE
 
 
-async def test_a_guard_whose_record_is_deleted_is_begun_anew(guarded: ActivityHarness) -> None:
-    """It may write no more, and must not look as if it did; the next attempt writes the record again."""
+async def test_guard_is_restarted_if_its_record_is_deleted(guarded: ActivityHarness) -> None:
+    """The guard may no longer write, and must not seem active; the next attempt recreates the record."""
     await guarded.run(
         StatefulSetActivities(guarded.tools).join_existing_on_delete, guarded.input(StepInput, Phase.CLEANING)
     )
@@ -218,7 +218,7 @@ async def test_a_guard_whose_record_is_deleted_is_begun_anew(guarded: ActivityHa
 
 
 async def test_a_wait_under_guard_ends_with_the_record(guarded: ActivityHarness) -> None:
-    """Whoever waits for the new member has no right to go on, either."""
+    """The step that waits for the new member must not continue either."""
 
     async def wait() -> None:
         async with (

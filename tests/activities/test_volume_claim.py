@@ -32,7 +32,7 @@ async def leaving(harness: ActivityHarness, scratch: ScratchNamespace) -> Activi
 
 
 async def release(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *listed: Member) -> LeftInPlace:
-    """Release it, while the survivors list these members."""
+    """Release the claim, while the survivors list these members."""
     activities = VolumeClaimActivities(harness.tools)
 
     async def members(_: ReplacementTarget) -> list[Member]:
@@ -42,7 +42,7 @@ async def release(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *li
     return await harness.run(activities.release_volume_claim, harness.input(StepInput, Phase.CLEANING))
 
 
-async def test_the_volume_outlives_its_claim_and_says_why(
+async def test_volume_outlives_its_claim_and_records_the_reason(
     leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("activities.volume_claim.PLACED_SECONDS", 0.5)

@@ -16,7 +16,7 @@ from tests.support.activity_harness import ActivityHarness
 from tests.support.scripted_etcd import status_of
 
 
-async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_never_ready(
+async def test_served_writes_are_no_progress_while_the_pod_is_not_ready(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await harness.claim()
@@ -38,8 +38,8 @@ async def test_the_writes_that_a_voter_serves_are_no_progress_of_a_pod_that_is_n
 
 
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
-async def test_a_hundred_watches_keep_out_no_other_request(harness: ActivityHarness) -> None:
-    """As of so many replacements that wait for one node: each watch has a connection for as long as it lasts."""
+async def test_hundred_watches_do_not_block_other_requests(harness: ActivityHarness) -> None:
+    """As if so many replacements waited for one node: each watch holds a connection for as long as it lasts."""
     node, seen = harness.target.node, dict.fromkeys(range(120), 0)
 
     async def watch(number: int) -> None:

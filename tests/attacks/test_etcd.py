@@ -55,8 +55,8 @@ PROMOTION = "exec.*command=member&command=promote"
 ANY_EXEC_IN_FAILED = f"pods/{FAILED}/exec"
 
 
-async def test_a_voter_of_the_new_life_is_never_wiped(tmp_path: Path) -> None:
-    """It has voted under its id: with its data gone it could vote otherwise, and acknowledged writes be lost."""
+async def test_new_member_that_has_voted_is_never_wiped(tmp_path: Path) -> None:
+    """Without its data the member could vote differently under the same id, and acknowledged writes could be lost."""
     async with product_behind_proxy(tmp_path) as product:
         await product.destroy()
         handle = await product.start(limits={"rejoin": "PT15S"})
@@ -72,7 +72,7 @@ async def test_a_voter_of_the_new_life_is_never_wiped(tmp_path: Path) -> None:
         await handle.execute_update("resolve", {"choice": "retry", "by": "test"})
         await product.reach(handle, "restart_replaced_pod")
         assert "remove_member" not in await _steps_since_held(product, handle)
-        await product.worker.kill()  # with it goes what would put back at once what an ended run has left
+        await product.worker.kill()  # or the janitor would restore the terminated run's changes at once
         await handle.terminate()
 
         input = await product.input_of(handle, "clean_data_directory", UtilityPodInput)
@@ -89,7 +89,7 @@ async def test_a_voter_of_the_new_life_is_never_wiped(tmp_path: Path) -> None:
 
 
 async def test_a_removal_applied_after_its_time_out_is_found_in_the_list(tmp_path: Path) -> None:
-    """A survivor stalls while the command is on its way: it times out, and is applied when the survivor goes on."""
+    """A survivor stalls during the removal, which times out and is applied when the survivor resumes."""
     async with product_behind_proxy(tmp_path) as product:
         stall = Stall(product.lab)
         product.set_proxy_rules(Rule(on(path=REMOVAL), stall, times=None))
@@ -125,12 +125,12 @@ class Stall:
 
 
 @pytest.mark.parametrize("node", ["schedulable", "cordoned by another"])
-async def test_a_member_that_recovers_after_a_removal_that_was_lost_gets_everything_back_on_a_word(
+async def test_member_that_recovers_after_a_lost_removal_is_rolled_back_on_request(
     tmp_path: Path, node: str
 ) -> None:
-    """Nobody could tell whether it was removed: the node stays cordoned, and the edit stands, until somebody asks.
+    """While the removal's outcome is unknown, the cordon and the template edit stay until a person asks for a rollback.
 
-    It serves with `existing` by then: it is restarted where its node takes it back, and where not it is let live.
+    By then the member serves with `existing`: its pod is restarted only if it can be rescheduled to its node.
     """
     async with product_behind_proxy(tmp_path) as product:
         stall = Stall(product.lab, passes=False)
@@ -189,7 +189,7 @@ async def _all_serve(product: ProductHarness) -> bool:
 
 
 async def test_a_pod_that_comes_to_the_volume_with_the_removal_is_evicted_once_more(tmp_path: Path) -> None:
-    """Somebody uncordons the node when every look is over: the removed member's pod starts beside the utility Pod."""
+    """Somebody uncordons the node after the last check: the removed member's pod starts beside the utility Pod."""
     async with product_behind_proxy(tmp_path) as product:
         uncordon = Uncordon(product)
         product.set_proxy_rules(Rule(on(path=REMOVAL), uncordon))
@@ -231,8 +231,8 @@ class Uncordon:
         return bool(self.met)
 
 
-async def test_a_member_that_recovers_before_its_eviction_is_let_live(tmp_path: Path) -> None:
-    """Between preflight and eviction: while somebody is asked, and while it is probed once more."""
+async def test_member_that_recovers_before_its_eviction_is_not_evicted(tmp_path: Path) -> None:
+    """The member recovers after the preflight: while approval is pending, or during the last probe."""
     async with product_behind_proxy(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="20") as product:
         await product.destroy(fault="hang")
         before = await product.cluster_state()
@@ -260,7 +260,7 @@ async def test_a_member_that_recovers_before_its_eviction_is_let_live(tmp_path: 
     assert all(member.healthy for member in report.members)
 
 
-async def test_no_survivor_is_drained_away_from_a_learner(tmp_path: Path) -> None:
+async def test_no_survivor_can_be_drained_while_the_new_member_is_a_learner(tmp_path: Path) -> None:
     """A learner that is Ready counts as a healthy pod, and the budget as it was would admit the eviction."""
     promotion = Held()
     async with product_behind_proxy(tmp_path) as product:
@@ -283,7 +283,7 @@ async def test_no_survivor_is_drained_away_from_a_learner(tmp_path: Path) -> Non
 
 
 async def _drain_survivors(product: ProductHarness) -> None:
-    """Somebody drains both survivors' nodes, and is as patient as kubectl is."""
+    """Drain both survivors' nodes, retrying as kubectl does."""
     while True:
         for survivor in SURVIVORS:
             assert await _evict(product, survivor) == 429
@@ -305,7 +305,7 @@ async def _learner_is_ready(product: ProductHarness) -> bool:
 
 
 async def test_nospace_of_the_failed_member_is_disarmed_when_it_is_removed(tmp_path: Path) -> None:
-    """Its alarm outlives it in etcd: without a disarm every write stays refused."""
+    """In etcd the alarm outlives its member: without a disarm, every write stays refused."""
     async with product_behind_proxy(tmp_path) as product:
         await _raise_nospace(product)
         await product.destroy()
@@ -332,7 +332,7 @@ async def _raise_nospace(product: ProductHarness) -> None:
     await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
 
     async def raised() -> bool:
-        with suppress(NotStarted, OutcomeUnknown):  # it is between its two lives
+        with suppress(NotStarted, OutcomeUnknown):  # the member is restarting
             await product.etcdctl(FAILED, "put", "more", "than the quota")
         alarms = await product.etcdctl(LEADER, "alarm", "list", "-w", "json")
         return bool(parse_alarms(alarms.stdout))
@@ -382,7 +382,7 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
 
 
 async def test_a_second_member_that_dies_after_the_removal_is_waited_for(tmp_path: Path) -> None:
-    """Two members are left, and one of them stalls: no quorum, no way back; it goes on where the member does."""
+    """One of two remaining members stalls: no quorum and no rollback; the run continues when that member does."""
     wipe = Held()
     async with product_behind_proxy(tmp_path) as product:
         product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
@@ -400,8 +400,8 @@ async def test_a_second_member_that_dies_after_the_removal_is_waited_for(tmp_pat
     replaced(result, report)
 
 
-async def test_of_five_members_one_that_failed_is_replaced_and_two_are_refused(tmp_path: Path) -> None:
-    """Five bear two failures, and a replacement needs one of them: a second failure is a recovery from data loss."""
+async def test_five_member_cluster_is_repaired_with_one_failure_and_refused_with_two(tmp_path: Path) -> None:
+    """Five members tolerate two failures; a replacement needs one, so a second means recovery from data loss."""
     async with product_behind_proxy(tmp_path, newer_etcd(members=5)) as product:
         await product.destroy()
         await product.lab.signal_member("kube-etcd-3", "stop")
@@ -418,8 +418,8 @@ async def test_of_five_members_one_that_failed_is_replaced_and_two_are_refused(t
     assert report.after.pdb_spec == {**(report.before.pdb_spec or {}), "minAvailable": 3}
 
 
-async def test_a_snapshot_that_finds_no_room_is_not_taken(tmp_path: Path) -> None:
-    """Neither where the worker keeps it nor on the node of the utility Pod: nothing is removed without it."""
+async def test_member_is_not_removed_if_there_is_no_space_for_the_snapshot(tmp_path: Path) -> None:
+    """Space may be missing in the worker's snapshot directory, or on the node of the utility Pod."""
     lab = newer_etcd(ephemeral_storage="4MiB")
     async with product_behind_proxy(
         tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR="/proc"
@@ -443,7 +443,7 @@ async def test_a_snapshot_that_finds_no_room_is_not_taken(tmp_path: Path) -> Non
 
 
 async def test_a_snapshot_takes_no_room_on_a_survivor(tmp_path: Path) -> None:
-    """A volume that runs full ends the member, and with one failed already the quorum."""
+    """A full volume would stop that survivor and, with one member already failed, cost the quorum."""
     lab = newer_etcd(disk_size="220MiB", database_size="24MB")
     async with product_behind_proxy(tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         left = {survivor: await _fill_up(product, survivor) for survivor in SURVIVORS}

@@ -1,6 +1,6 @@
-"""Attempts that act late: after the step was done by another one, undone, or long overtaken by the ones after it.
+"""Stale attempts, which act after their step was done by another attempt, rolled back, or followed by later steps.
 
-A command outlives its connection, a worker can be frozen and wake up; neither may remove, wipe or edit anything then.
+A command can outlive its connection, and a frozen worker can wake up; neither may then remove, wipe or edit anything.
 """
 
 import json
@@ -35,8 +35,8 @@ EDIT = r"statefulsets/kube-etcd(\?|$)"
 
 
 @pytest.mark.needs("time")
-async def test_a_removal_that_comes_after_the_new_member_joined_removes_nobody(tmp_path: Path) -> None:
-    """The command names a literal id, which is listed no more; and the order is late, wherever the run is by then."""
+async def test_stale_removal_after_the_new_member_joined_removes_no_member(tmp_path: Path) -> None:
+    """The command names an id that is no longer listed, and the attempt is stale wherever the run is by then."""
     removal, flag_back = Delayed(), Held()
     async with product_behind_proxy(tmp_path) as product:
         product.set_proxy_rules(
@@ -66,7 +66,7 @@ async def test_a_removal_that_comes_after_the_new_member_joined_removes_nobody(t
 
 @pytest.mark.needs("time")
 async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_path: Path) -> None:
-    """The object looks as it did when the patch was made; only its version tells that it was put back since."""
+    """The object looks as it did when the patch was built; only its resourceVersion shows the rollback in between."""
     patch = Delayed()
     async with product_behind_proxy(tmp_path) as product:
         await product.destroy(fault="hang")
@@ -90,7 +90,7 @@ async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_pa
 
 
 @pytest.mark.needs("time")
-async def test_a_wipe_that_comes_when_the_new_member_runs_wipes_nothing(tmp_path: Path) -> None:
+async def test_stale_wipe_leaves_the_running_new_member_intact(tmp_path: Path) -> None:
     """Every health check would pass after such a wipe, until the member's next restart: so it is restarted."""
     wipe = Delayed()
     async with product_behind_proxy(tmp_path) as product:

@@ -33,7 +33,7 @@ SURVIVOR, NODE_OF_SURVIVOR = "kube-etcd-0", "node-1"
 WITHIN = 480.0
 
 
-async def test_a_node_that_another_replacement_has_is_waited_for_in_sight_of_all(tmp_path: Path) -> None:
+async def test_wait_for_a_node_locked_by_another_replacement_is_reported(tmp_path: Path) -> None:
     """Nothing of the user cluster changes meanwhile: the budget stands, the template is as it was."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
@@ -54,7 +54,7 @@ async def test_a_node_that_another_replacement_has_is_waited_for_in_sight_of_all
 
 
 async def _says(handle: Handle, words: str) -> None:
-    """Until the step under way says so in its heartbeat, as `watch` and the Web UI show it."""
+    """Wait until the current step reports this text in its heartbeat, which `watch` and the Web UI show."""
 
     async def said() -> bool:
         description = await handle.describe()
@@ -85,12 +85,12 @@ async def test_a_node_that_an_upgrade_has_cordoned_is_refused_and_stays_cordoned
     assert report.judgement.seconds_without_pdb == 0
 
 
-async def test_a_survivor_whose_node_reboots_in_the_window_costs_writes_only_while_it_boots(
+async def test_reboot_of_a_survivors_node_blocks_writes_only_while_it_boots(
     tmp_path: Path,
 ) -> None:
-    """Its own pod starts again, as it was; one that somebody deletes is made anew with `existing`: harmless.
+    """The survivor's pod restarts unchanged; if it is deleted, it is recreated with `existing`, which is harmless.
 
-    It is the lowest ordinal: under `OrderedReady` a higher one would wait for the new member to be Ready.
+    The survivor has the lowest ordinal: under `OrderedReady` a higher one would wait for the new member to be Ready.
     """
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
@@ -131,8 +131,8 @@ async def _serves(product: ProductHarness, name: str) -> None:
     await until(healthy, within=WITHIN)
 
 
-async def test_a_dead_node_makes_it_ask_before_anything_changes(tmp_path: Path) -> None:
-    """The volume cannot move, so that nobody's word helps; with the node back it goes on."""
+async def test_run_asks_before_any_change_if_the_node_is_dead(tmp_path: Path) -> None:
+    """The volume cannot move, so no confirmation helps; the run continues once the node is back."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         await product.lab.set_agent(NODE_OF_FAILED, running=False)

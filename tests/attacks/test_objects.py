@@ -1,6 +1,6 @@
-"""Attacks with objects: what a replacement stands on is deleted in the middle, before the removal and after it.
+"""Objects that a replacement depends on are deleted during the run, before the removal and after it.
 
-Each ends, and says why: rolled back, held and left incomplete, or replaced all the same.
+Each run ends with a reason: rolled back, held and left incomplete, or replaced all the same.
 """
 
 from pathlib import Path
@@ -39,7 +39,7 @@ OBJECTS = {
 
 
 async def delete(product: ProductHarness, what: str) -> None:
-    """Somebody deletes it; what holds it back (a finalizer) is not waited for."""
+    """Delete the object without waiting for its finalizers."""
     kind, name, namespace = OBJECTS[what]
     found = await product.cluster.get(kind, name, namespace)
     assert found is not None
@@ -47,9 +47,7 @@ async def delete(product: ProductHarness, what: str) -> None:
 
 
 @pytest.mark.parametrize("what", ["budget", "record"])
-async def test_what_the_product_itself_keeps_is_made_again_after_the_removal(
-    tmp_path: Path, what: str
-) -> None:
+async def test_own_objects_deleted_after_the_removal_are_recreated(tmp_path: Path, what: str) -> None:
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product)
@@ -79,7 +77,7 @@ async def test_a_temporary_budget_deleted_before_the_removal_comes_back_as_the_o
     ("what", "why"),
     [("record", "deleted the record"), ("claim", "claim data-kube-etcd-1"), ("node", "node node-2")],
 )
-async def test_what_it_stands_on_goes_before_the_removal_and_it_rolls_back(
+async def test_run_rolls_back_if_a_required_object_is_deleted_before_the_removal(
     tmp_path: Path, what: str, why: str
 ) -> None:
     async with product_in_lab(etcd_35(), tmp_path) as product:
@@ -99,10 +97,8 @@ async def test_what_it_stands_on_goes_before_the_removal_and_it_rolls_back(
 
 
 @pytest.mark.parametrize("what", ["claim", "node"])
-async def test_what_the_new_member_stands_on_goes_after_the_removal_and_it_asks(
-    tmp_path: Path, what: str
-) -> None:
-    """Nobody can go on: the survivors serve, protected, with the flag that harms no member with data."""
+async def test_run_holds_if_a_required_object_is_deleted_after_the_removal(tmp_path: Path, what: str) -> None:
+    """The run cannot continue; the survivors keep serving, protected, with a flag that is harmless to them."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product, limits={"rejoin": "PT5S"})
@@ -121,7 +117,7 @@ async def test_what_the_new_member_stands_on_goes_after_the_removal_and_it_asks(
 
 
 def rests(report: LabReport) -> None:
-    """The safe resting state: nobody may evict a survivor while the new member has no vote."""
+    """Assert the safe state: no survivor can be evicted while the new member has no vote."""
     nothing_lost(report)
     assert report.after.pdb_spec is not None
     assert report.after.pdb_spec["maxUnavailable"] == 0
@@ -130,10 +126,8 @@ def rests(report: LabReport) -> None:
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])
-async def test_a_namespace_that_goes_takes_the_replacement_with_it_but_not_the_node(
-    tmp_path: Path, moment: str
-) -> None:
-    """The user cluster is being deleted: nothing is to be put back but what does not lie in it."""
+async def test_namespace_deletion_ends_the_run_and_the_node_is_restored(tmp_path: Path, moment: str) -> None:
+    """The user cluster is being deleted: only objects outside its namespace need to be restored."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         if moment == "before":

@@ -1,6 +1,6 @@
-"""A replacement that was left, or ended from outside, is started again, and finishes what was begun.
+"""A replacement that was abandoned or terminated is started again, and finishes the work.
 
-Flag, strategy and budget come back as they were at the very beginning, which only the record can tell.
+Flag, update strategy and PDB are restored to their original values, which only the record still has.
 """
 
 from pathlib import Path
@@ -34,7 +34,7 @@ KUBERNETES = pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 
 
 async def rests_safely(product: ProductHarness) -> None:
-    """The budget lets nobody go, the flag `existing` and `OnDelete` stay, nothing of ours is on the node."""
+    """Assert that the PDB allows no eviction, `existing` and `OnDelete` stay, and nothing of ours is on the node."""
     budget = await product.cluster.get(PDB, "kube-etcd-pdb", NAMESPACE)
     assert budget is not None
     assert budget["spec"]["maxUnavailable"] == 0
@@ -58,7 +58,7 @@ async def no_survivor_may_go(product: ProductHarness) -> None:
 
 @pytest.mark.needs("time")
 @KUBERNETES
-async def test_one_that_was_abandoned_is_finished_by_the_next(tmp_path: Path, kubernetes: str) -> None:
+async def test_abandoned_run_is_finished_by_the_next_run(tmp_path: Path, kubernetes: str) -> None:
     async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product, limits=SOON)
@@ -86,8 +86,8 @@ async def test_one_that_was_abandoned_is_finished_by_the_next(tmp_path: Path, ku
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("new_member", ["has not started", "is a learner that serves"])
-async def test_a_hold_goes_on_when_somebody_says_retry(tmp_path: Path, new_member: str) -> None:
-    """Nobody promotes a learner meanwhile; it gives its status, and refuses to list the members."""
+async def test_held_run_continues_on_retry(tmp_path: Path, new_member: str) -> None:
+    """The learner is not promoted during the hold; it reports its status, and refuses to list the members."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product, limits=SOON)
@@ -104,7 +104,7 @@ async def test_a_hold_goes_on_when_somebody_says_retry(tmp_path: Path, new_membe
 
 
 @pytest.mark.needs("time")
-async def test_one_that_was_terminated_after_the_removal_is_finished_by_the_next(tmp_path: Path) -> None:
+async def test_run_terminated_after_the_removal_is_finished_by_the_next_run(tmp_path: Path) -> None:
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product)
@@ -124,10 +124,10 @@ async def test_one_that_was_terminated_after_the_removal_is_finished_by_the_next
 
 @pytest.mark.needs("time")
 @KUBERNETES
-async def test_one_that_was_terminated_before_the_removal_is_finished_by_the_next(
+async def test_run_terminated_before_the_removal_is_finished_by_the_next_run(
     tmp_path: Path, kubernetes: str
 ) -> None:
-    """What it left is in the way of nobody: its budget, its cordon, its utility Pod, its edit."""
+    """The PDB, cordon, utility Pod and template edit that the first run left do not block the next run."""
     async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
         await product.destroy()
         handle = await into_the_drain(product)

@@ -52,10 +52,10 @@ EDITS = pytest.mark.parametrize("somebody", [restart_rollout, upgrade])
 
 @pytest.mark.needs("time")
 @EDITS
-async def test_a_rollout_before_the_removal_rolls_back_and_is_not_set_off_by_it(
+async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_it(
     tmp_path: Path, somebody: Edit
 ) -> None:
-    """Under `Parallel` the strategy, put back, would restart a survivor at once."""
+    """Under `Parallel`, restoring the update strategy would restart a survivor at once."""
     async with product_in_lab(etcd_35(pod_management="Parallel"), tmp_path) as product:
         await product.destroy()
         before, uids = await stateful_set(product), await pod_uids(product)
@@ -83,9 +83,7 @@ async def test_a_rollout_before_the_removal_rolls_back_and_is_not_set_off_by_it(
 
 @pytest.mark.needs("time")
 @EDITS
-async def test_a_rollout_after_the_removal_is_left_to_whoever_wants_it(
-    tmp_path: Path, somebody: Edit
-) -> None:
+async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path, somebody: Edit) -> None:
     """The replacement is finished, the flag is back, and `OnDelete` stays, so that no survivor is restarted."""
     async with product_in_lab(etcd_35(pod_management="Parallel"), tmp_path) as product:
         await product.destroy()
@@ -112,7 +110,7 @@ async def test_a_rollout_after_the_removal_is_left_to_whoever_wants_it(
 
 @pytest.mark.needs("minutes")
 async def test_a_strategy_restored_before_the_removal_rolls_back(tmp_path: Path) -> None:
-    """Never fight: somebody wants it so. `OrderedReady` moves no pod while one is not Ready."""
+    """The run never fights a deliberate edit. `OrderedReady` moves no pod while one is not Ready."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_drain(product)
@@ -133,7 +131,7 @@ SAFE_REAL = [pytest.param(*REAL.values, "Parallel", "kube-etcd-2", marks=REAL.ma
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize(("kubernetes", "pod_management", "replica"), [*SAFE, *SAFE_REAL])
-async def test_a_strategy_restored_after_the_removal_goes_away_before_a_survivor_restarts(
+async def test_strategy_restored_after_the_removal_is_reverted_before_a_survivor_restarts(
     tmp_path: Path, kubernetes: str, pod_management: str, replica: str
 ) -> None:
     """The controller waits for the new member to be Ready, and by then `OnDelete` stands again."""
@@ -146,9 +144,9 @@ async def test_a_strategy_restored_after_the_removal_goes_away_before_a_survivor
 async def test_under_parallel_a_higher_ordinal_may_be_restarted_once_and_no_other(
     tmp_path: Path, kubernetes: str
 ) -> None:
-    """Its controller deletes the highest ordinal that differs at once: no watch is faster. It stops there.
+    """The controller deletes the highest outdated pod faster than any watch can react, and then stops.
 
-    That pod comes back on its data, and is brought back to its flag in the end: two restarts of one survivor.
+    That pod restarts on its data, and once more at the end to restore its flag: two restarts of one survivor.
     """
     result, report = await _attacked(tmp_path, etcd_35(kubernetes, "Parallel"), "kube-etcd-1")
     assert report.judgement.survivor_restarts <= 2

@@ -35,7 +35,7 @@ class Runbook(ByHand):
     rolls_a_broken_pod = False
 
     async def follow(self, last: int) -> None:
-        """Carry out the steps up to this one, and leave."""
+        """Carry out the runbook up to this step, then stop."""
         steps: list[Callable[[], Awaitable[object]]] = [
             self.back_up,
             lambda: self.kubectl("delete", "poddisruptionbudget", DISRUPTION_BUDGET),
@@ -54,7 +54,7 @@ class Runbook(ByHand):
             await self.look(number)
 
     async def back_up(self) -> None:
-        """The first step: into the person's own file."""
+        """Carry out step 1: back up the PDB into the person's own file."""
         self.backup = await self.kubectl("get", "poddisruptionbudget", DISRUPTION_BUDGET, "--output=yaml")
 
     async def look(self, number: int) -> None:
@@ -92,7 +92,7 @@ def options(kubernetes: str, pod_management: str) -> LabOptions:
 
 
 def resumed(result: ReplacementResult, last: int) -> None:
-    """It went on from where the person left."""
+    """Assert that the run continued where the person stopped."""
     assert result.resumed_from == GOES_ON.get(last)
     assert result.plan is not None
     says = [check.evidence for check in result.plan.checks if check.name == "resume"]

@@ -1,4 +1,4 @@
-"""Attacks by time: Temporal that is gone for a while, and an approval for a world that has moved on."""
+"""Temporal is down for a while, or the cluster changes before an approval arrives."""
 
 from pathlib import Path
 
@@ -26,7 +26,7 @@ WIPE = f"{UTILITY}/exec.*command=wipe&"
 
 
 @pytest.mark.needs("time")
-async def test_temporal_that_is_killed_twice_and_restarted_finds_the_run_going_on(tmp_path: Path) -> None:
+async def test_run_survives_two_temporal_restarts(tmp_path: Path) -> None:
     """Before the removal and after it; the second time the worker is gone with it, as when a machine goes down."""
     mount, wipe = Held(), Held()
     async with product_behind_proxy(tmp_path, database=tmp_path / "temporal.db") as product:
@@ -55,8 +55,8 @@ async def test_temporal_that_is_killed_twice_and_restarted_finds_the_run_going_o
 
 
 @pytest.mark.needs("time")
-async def test_an_approval_for_a_world_that_has_moved_is_refused(tmp_path: Path) -> None:
-    """What was approved is a plan, pinned to objects; hours later they may be others, or another member be down."""
+async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_path: Path) -> None:
+    """A plan names specific objects; hours later they may have been replaced, or another member may be down."""
     async with product_behind_proxy(tmp_path) as product:
         await product.destroy()
 

@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
 @pytest.mark.needs("time")
 async def test_of_two_replacements_on_one_node_the_second_waits_and_both_end_well(tmp_path: Path) -> None:
-    """It waits in sight of all, before anything of its own user cluster is changed."""
+    """The second replacement reports its wait, and waits before it changes anything in its own user cluster."""
     wipe = Held()
     async with product_behind_proxy(tmp_path) as product:
         other = Other(product)
@@ -71,7 +71,7 @@ class Other(AnotherUserCluster):
         )
 
     async def says(self, handle: Handle, words: str) -> None:
-        """Until the step under way says so in its heartbeat; a run that has ended will not."""
+        """Wait until the current step reports this text in its heartbeat; a run that has ended never will."""
 
         async def said() -> bool:
             progress = await self._product.progress(handle)

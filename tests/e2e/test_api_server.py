@@ -1,8 +1,8 @@
-"""A real API server that dies, hangs, is too busy or forgets the worker, in the middle: the run goes on by itself.
+"""A replacement continues by itself if a real API server dies, hangs, is overloaded or rejects the worker's token.
 
-Nothing is injected: the API server and its etcd are killed and frozen, its priority and fairness refuses, tokens become
-void, node agents die. Only what no signal can time (an exec cut in its middle) is done on the wire. Each one ends with
-the judge's word (judged.py).
+The faults are real: the API server and its etcd are killed and frozen, API Priority and Fairness rejects requests,
+tokens become invalid, node agents die. Only the interrupted exec, which no signal can time, is injected on the
+connection. Each test ends with the judge's verdict (judged.py).
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ async def killed(lab: LabClient) -> None:
 async def at_each(
     product: ProductHarness, handle: Handle, steps: Sequence[str], fault: Callable[[], Awaitable[None]]
 ) -> set[str]:
-    """Let the fault meet each of these steps, once, while it is carried out; those that it met."""
+    """Inject the fault once during each of these steps; return the steps that it hit."""
     met: set[str] = set()
     try:
         async with asyncio.timeout(ALL_WITHIN):
@@ -109,10 +109,10 @@ async def _has_failed(handle: Handle) -> bool:
     ],
     ids=["the worst steps-real", "the worst steps-simulated", "every step-simulated", "every step-real"],
 )
-async def test_one_that_is_killed_in_the_middle_of_steps(
+async def test_run_survives_api_server_kills_during_steps(
     tmp_path: Path, kubernetes: str, steps: Sequence[str]
 ) -> None:
-    """A step may end between two looks at it: three of all of them may be missed."""
+    """A step may end between two polls, so up to three steps may be missed."""
     settings = SLOWLY if steps == STEPS else {}
     async with judged_product(
         LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path, **settings
@@ -129,10 +129,10 @@ async def test_one_that_is_killed_in_the_middle_of_steps(
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize("step", ["join_existing_on_delete", "evict_failed_pod", "remove_member"])
-async def test_one_that_hangs_until_an_attempt_has_given_up(
+async def test_run_survives_an_api_server_that_hangs_until_an_attempt_times_out(
     tmp_path: Path, kubernetes: str, step: str
 ) -> None:
-    """What was under way acts when it goes on, long after its attempt."""
+    """Pending requests take effect when the API server resumes, long after their attempt has ended."""
     async with judged_product(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as product:
         await product.destroy()
         handle = await product.start()
@@ -147,7 +147,7 @@ async def test_one_that_hangs_until_an_attempt_has_given_up(
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_one_that_answers_slowly(tmp_path: Path, kubernetes: str) -> None:
+async def test_run_survives_a_slow_api_server(tmp_path: Path, kubernetes: str) -> None:
     """Every answer takes up to a second and a half, from the beginning to the end."""
     async with judged_product(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as product:
         await product.destroy()
@@ -172,8 +172,8 @@ async def _stutter(lab: LabClient) -> None:
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [REAL])
 @pytest.mark.parametrize("step", ["preflight", "evict_failed_pod", "remove_member"])
-async def test_one_that_is_too_busy_for_the_worker(tmp_path: Path, kubernetes: str, step: str) -> None:
-    """Priority and fairness has no seat for it: 429 with Retry-After, for everything but watches under way."""
+async def test_run_survives_an_overloaded_api_server(tmp_path: Path, kubernetes: str, step: str) -> None:
+    """API Priority and Fairness answers 429 with Retry-After to everything but established watches."""
     async with (
         identity(kubernetes, tmp_path, whole_node=True) as who,
         product_with_account(who, tmp_path) as product,
@@ -197,8 +197,8 @@ async def test_one_that_is_too_busy_for_the_worker(tmp_path: Path, kubernetes: s
     ["hashkv", "member.*remove", "member.*add", "/bin/sh"],
     ids=["question of the preflight", "removal", "addition", "script in the utility Pod"],
 )
-async def test_an_exec_that_is_cut_in_its_middle(tmp_path: Path, kubernetes: str, command: str) -> None:
-    """Its command goes on in the container, and nobody hears how it ends."""
+async def test_run_survives_an_interrupted_exec(tmp_path: Path, kubernetes: str, command: str) -> None:
+    """The command continues in the container, and the worker never receives its exit status."""
     lab = newer_etcd(kubernetes=kubernetes)
     async with product_behind_proxy(tmp_path, lab) as product, judged(product.lab, product.client):
         rule = Rule(on(path=rf"/exec\?.*command=[^&]*{command}"), drop_in_the_middle)
@@ -213,10 +213,10 @@ async def test_an_exec_that_is_cut_in_its_middle(tmp_path: Path, kubernetes: str
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(("node", "step"), [("node-2", "create_utility_pod"), ("node-1", "promote_member")])
-async def test_a_node_agent_that_is_dead_until_its_node_is_not_ready(
+async def test_run_survives_a_node_that_becomes_not_ready(
     tmp_path: Path, kubernetes: str, node: str, step: str
 ) -> None:
-    """That of the failed replica's node before the removal, that of a survivor's after it; etcd itself serves on."""
+    """The agent of the failed replica's node dies before the removal, a survivor's after it; etcd keeps serving."""
     lab = newer_etcd(kubernetes=kubernetes)
     async with judged_product(lab, tmp_path) as product:
         await product.destroy()
@@ -238,8 +238,10 @@ async def _is_silent(product: ProductHarness, name: str) -> bool:
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [REAL])
-async def test_one_that_does_not_know_the_worker_any_more(tmp_path: Path, kubernetes: str) -> None:
-    """A token that is void in the middle is one clear sentence; a worker with another one goes on."""
+async def test_invalid_token_is_reported_and_a_worker_with_a_new_token_continues(
+    tmp_path: Path, kubernetes: str
+) -> None:
+    """A token that becomes invalid during the run is reported in one clear sentence."""
     async with (
         identity(kubernetes, tmp_path, whole_node=True) as who,
         product_with_account(who, tmp_path) as product,

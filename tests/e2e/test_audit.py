@@ -1,4 +1,4 @@
-"""The audit of real replacements: what it shows of one that was ended from outside, and that its loss stops nothing."""
+"""The audit of real replacements: a terminated run is recorded, and an unreachable store stops no run."""
 
 import asyncio
 import json
@@ -26,7 +26,7 @@ def settings(directory: Path, **more: str) -> dict[str, str]:
 
 
 async def recorded(store: AuditStore, run_id: str, outcome: Outcome) -> ReplacementDetails:
-    """The story, once the end is recorded."""
+    """Return the audit's history of the run, once its end is recorded."""
     async with asyncio.timeout(WITHIN):
         while True:
             story = store.show(run_id)
@@ -48,7 +48,7 @@ async def command(environment: dict[str, str], *words: str) -> str:
 
 
 @pytest.mark.needs("time")
-async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to_it_and_so_does_the_next(
+async def test_terminated_run_and_the_next_run_are_both_audited(
     tmp_path: Path,
 ) -> None:
     environment = settings(tmp_path)
@@ -99,7 +99,7 @@ async def test_one_that_was_terminated_in_the_middle_shows_with_what_happened_to
 
 
 @pytest.mark.needs("time")
-async def test_a_store_out_of_reach_stops_nothing_and_hears_of_it_when_it_is_back(tmp_path: Path) -> None:
+async def test_unreachable_store_blocks_no_run_and_is_updated_when_it_returns(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("a file where the store's folder should be")
     environment = settings(tmp_path)
     async with product_in_lab(LabOptions(), tmp_path, **environment) as product:

@@ -1,8 +1,7 @@
-"""Temporal is gone in the middle, and a person follows the words of the record, to the letter.
+"""Temporal is lost during a replacement, and a person follows the manual instructions in the record.
 
-The words are read from the ConfigMap with kubectl and run as they stand: nothing is
-picked out of them, nothing is left out. A replacement is stopped behind one step, or before one command, by a worker
-that carries out nothing more, so that the moment is the same on every machine; one worker is killed.
+The instructions are read from the ConfigMap with kubectl and run whole and unchanged. The worker stops after a chosen
+step or before a chosen command, so that the moment is the same on every machine; one test kills the worker.
 """
 
 import asyncio
@@ -50,9 +49,9 @@ Meddling = Callable[[ProductHarness], Awaitable[None]]
 
 
 class Stop(temporalio.client.Interceptor, Interceptor):
-    """A worker that carries out nothing more behind a step, or right before a command, as if it had been killed.
+    """Stops a worker after a step, or right before a command, as if it had been killed.
 
-    With `before`, something happens in the world before a step begins.
+    With `before`, the cluster is changed before a step begins.
     """
 
     def __init__(
@@ -68,7 +67,7 @@ class Stop(temporalio.client.Interceptor, Interceptor):
         return _Stopping(next, self)
 
     async def here(self) -> None:
-        """Go no further."""
+        """Stop the worker at this point."""
         self.reached.set()
         await asyncio.Event().wait()
 
@@ -90,7 +89,7 @@ class _Stopping(ActivityInboundInterceptor):
 
 
 class _StoppingCluster:
-    """The cluster, but for one command that is never sent."""
+    """A cluster client that never sends one chosen command."""
 
     def __init__(self, cluster: AdminCluster, stop: Stop) -> None:
         self._cluster = cluster
@@ -142,7 +141,7 @@ async def _tools(client: Client, cluster: AdminCluster, settings: Settings) -> T
 
 
 async def _until(reached: asyncio.Event, handle: WorkflowHandle[Any, ReplacementResult]) -> None:
-    """Wait until the worker has stopped; a replacement that ends without it has failed this test."""
+    """Wait until the worker has stopped; fail the test if the replacement ends first."""
     waiting = asyncio.create_task(reached.wait())
     ended = asyncio.create_task(handle.result())
     await asyncio.wait({waiting, ended}, return_when=asyncio.FIRST_COMPLETED, timeout=WITHIN)
@@ -172,7 +171,7 @@ class Person:
         }
 
     async def reads(self) -> str:
-        """The words, by the command that they themselves name."""
+        """Read the manual instructions, with the command that they name."""
         template = f'{{{{index .data "{BY_HAND}"}}}}'
         words = await self._run(
             *("kubectl", "-n", NAMESPACE, "get", "configmap", SETTINGS.record),
@@ -182,7 +181,7 @@ class Person:
         return words
 
     async def follows(self, words: str) -> str:
-        """Run the words as they are; a step that fails ends it."""
+        """Run the instructions unchanged, and stop at the first step that fails."""
         file = self._home / "by-hand.sh"
         file.write_text(words)
         return await self._run("sh", "-e", str(file))
@@ -212,7 +211,7 @@ def without_the_last_step(words: str) -> str:
 
 
 async def led_back(product: ProductHarness, person: Person) -> None:
-    """Everything as it was before; the failed member still fails."""
+    """Assert that everything is rolled back, and that the failed member still fails."""
     await person.follows(await person.reads())
     await nothing_left_behind(product)
     report = await product.judgement()
@@ -222,7 +221,7 @@ async def led_back(product: ProductHarness, person: Person) -> None:
 
 
 async def led_forward(product: ProductHarness, person: Person, old_member_id: str) -> None:
-    """A healthy cluster of three voters, and everything as it was before."""
+    """Assert that three voters are healthy, and that all objects are restored."""
     await person.follows(await person.reads())
     await nothing_left_behind(product)
     whole(await product.judgement(), old_member_id)
@@ -246,7 +245,7 @@ def whole(report: LabReport, old_member_id: str) -> None:
         pytest.param("take_snapshot", Phase.SNAPSHOTTING, "simulated"),
     ],
 )
-async def test_before_the_removal_the_words_lead_back(
+async def test_instructions_roll_back_before_the_removal(
     behind: str, phase: Phase, kubernetes: Kubernetes, tmp_path: Path
 ) -> None:
     settings = SETTINGS.model_copy(update={"snapshot_dir": tmp_path})
@@ -256,8 +255,8 @@ async def test_before_the_removal_the_words_lead_back(
 
 
 @pytest.mark.needs("time")
-async def test_a_way_back_that_was_begun_is_gone_to_its_end(tmp_path: Path) -> None:
-    """The words are followed twice: every step is harmless when it is repeated."""
+async def test_instructions_finish_an_interrupted_rollback(tmp_path: Path) -> None:
+    """The instructions are followed twice: every step is idempotent."""
 
     async def cancel(product: ProductHarness) -> None:
         await product.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}").cancel()
@@ -271,8 +270,8 @@ async def test_a_way_back_that_was_begun_is_gone_to_its_end(tmp_path: Path) -> N
 
 
 @pytest.mark.needs("time")
-async def test_a_removal_that_was_never_sent_is_carried_out(tmp_path: Path) -> None:
-    """Its record says `removing`, and the member is still there; the words are followed twice."""
+async def test_instructions_carry_out_a_removal_that_was_never_sent(tmp_path: Path) -> None:
+    """The record says `removing`, but the member is still listed; the instructions are followed twice."""
     async with stopped(Stop(command="member remove"), tmp_path) as product:
         record = await record_of(product)
         assert record.phase is Phase.REMOVING
@@ -301,7 +300,7 @@ async def test_a_removal_that_was_never_sent_is_carried_out(tmp_path: Path) -> N
         ),
     ],
 )
-async def test_after_the_removal_the_words_lead_to_three_voters(
+async def test_instructions_lead_to_three_voters_after_the_removal(
     stop: Stop, phase: Phase, kubernetes: Kubernetes, request_fields: dict[str, Any], tmp_path: Path
 ) -> None:
     async with stopped(stop, tmp_path, kubernetes=kubernetes, **request_fields) as product:
@@ -315,10 +314,10 @@ async def test_after_the_removal_the_words_lead_to_three_voters(
     ("behind", "outcome"),
     [("note_hold", None), ("close_replacement_record", Outcome.LEFT_INCOMPLETE)],
 )
-async def test_a_replacement_that_rests_is_gone_on_with(
+async def test_instructions_finish_a_replacement_left_incomplete(
     behind: str, outcome: Outcome | None, tmp_path: Path
 ) -> None:
-    """Its new member never started, since the node's agent was dead; it is alive again when the person comes."""
+    """The new member never started, because its node agent was dead; the agent is back when the person begins."""
 
     async def end_the_agent(product: ProductHarness) -> None:
         await product.lab.set_agent("node-2", running=False)
@@ -335,7 +334,7 @@ async def test_a_replacement_that_rests_is_gone_on_with(
 
 @pytest.mark.needs("time")
 async def test_a_person_takes_over_from_a_worker_that_was_killed(tmp_path: Path) -> None:
-    """In the middle of the restart of the replaced pod."""
+    """The worker is killed during the restart of the replaced pod."""
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.destroy()
         handle = await product.start()

@@ -1,4 +1,4 @@
-"""The flag in a ConfigMap: it is edited in a copy, which is gone once no pod can start with it."""
+"""A flag in a ConfigMap is edited in a copy, which is deleted once no pod can start with it."""
 
 from pathlib import Path
 
@@ -28,7 +28,7 @@ async def started_with(product: ProductHarness) -> set[str]:
 
 
 @pytest.mark.needs("time")
-async def test_before_the_removal_everything_goes_back(tmp_path: Path) -> None:
+async def test_everything_is_rolled_back_before_the_removal(tmp_path: Path) -> None:
     async with product_in_lab(LAB, tmp_path) as product:
         before = await config_maps(product)
         await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
@@ -43,8 +43,8 @@ async def test_before_the_removal_everything_goes_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("minutes")
-async def test_a_worker_is_killed_and_the_copy_deleted_before_the_new_member_starts(tmp_path: Path) -> None:
-    """The next worker makes the copy again: without it the pod would wait for ever."""
+async def test_next_worker_recreates_a_deleted_copy_before_the_new_member_starts(tmp_path: Path) -> None:
+    """Without the copy, the pod would wait forever."""
     async with product_in_lab(LAB, tmp_path) as product:
         before = await config_maps(product)
         await product.destroy()

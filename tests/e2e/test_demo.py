@@ -1,4 +1,4 @@
-"""The demo as people run it: a command that judges itself, and that leaves nothing behind however it ends."""
+"""The demo command checks its own result, and leaves no process or file behind however it ends."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WITHIN = 480.0
 
 
 class Demo:
-    """One run of the command; its folder for temporary files is its own, which marks every process of it."""
+    """One run of the demo command; its own temporary directory identifies all of its processes."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -29,7 +29,7 @@ class Demo:
         self._process: asyncio.subprocess.Process | None = None
 
     async def start(self, *words: str) -> None:
-        """Start it."""
+        """Start the demo."""
         self._process = await asyncio.create_subprocess_exec(
             sys.executable,
             "-m",
@@ -43,13 +43,13 @@ class Demo:
         )
 
     async def until(self, says: str) -> None:
-        """Wait until it says something."""
+        """Wait until the demo prints the given text."""
         async with asyncio.timeout(WITHIN):
             await self._read(lambda line: says in line)
         assert says in self.out[-1], self.text
 
     async def end(self) -> int:
-        """Wait until it has ended."""
+        """Wait until the demo has exited."""
         assert self._process is not None
         async with asyncio.timeout(WITHIN):
             await self._read(lambda _: False)
@@ -62,7 +62,7 @@ class Demo:
         return await self.end()
 
     async def kill(self) -> None:
-        """End it in the hardest way and wait until its processes have followed."""
+        """Kill the demo and wait until its child processes have exited."""
         assert self._process is not None
         self._process.kill()
         await self._process.wait()
@@ -73,12 +73,12 @@ class Demo:
                 await asyncio.sleep(0.1)
 
     def processes(self) -> list[str]:
-        """What runs of it, other than itself."""
+        """Return the demo's running processes, except the main process."""
         return [command for pid, command in _running(str(self.directory)) if pid != self._pid]
 
     @property
     def text(self) -> str:
-        """Everything it has said."""
+        """Return all output so far."""
         return "".join(self.out)
 
     @property
@@ -102,7 +102,7 @@ def _running(mark: str) -> list[tuple[int, str]]:
             try:
                 command = (entry / "cmdline").read_bytes()
                 environment = (entry / "environ").read_bytes()
-            except OSError:  # it has ended meanwhile, or is somebody else's
+            except OSError:  # the process has exited, or belongs to another user
                 continue
             if mark.encode() in command + environment:
                 found.append((int(entry.name), command.replace(b"\0", b" ").decode(errors="replace")))
@@ -111,7 +111,7 @@ def _running(mark: str) -> list[tuple[int, str]]:
 
 @pytest.fixture
 async def demo() -> AsyncIterator[Demo]:
-    """A demo that ends with the test; its folder is short of name, since sockets lie in it (108 bytes at most)."""
+    """A demo that ends with the test; its directory has a short name, since socket paths are limited to 108 bytes."""
     with tempfile.TemporaryDirectory(prefix="demo-") as folder:
         running = Demo(Path(folder))
         yield running
@@ -120,13 +120,13 @@ async def demo() -> AsyncIterator[Demo]:
 
 
 def leaves_nothing(demo: Demo) -> None:
-    """No process of it is left, and no file."""
+    """Assert that the demo has left no process and no file."""
     assert demo.processes() == []
     assert list(demo.directory.iterdir()) == []
 
 
 async def interrupted_cleanly(demo: Demo) -> None:
-    """Ctrl-C ends it with one line, and leaves nothing."""
+    """Assert that Ctrl-C ends the demo with one line of output, and leaves nothing behind."""
     assert await demo.interrupt() == 130
     assert "interrupted; stopping everything" in demo.text
     assert "Traceback" not in demo.text
@@ -134,7 +134,7 @@ async def interrupted_cleanly(demo: Demo) -> None:
 
 
 def exports(demo: Demo) -> dict[str, str]:
-    """The variables that it told people to set."""
+    """Return the environment variables that the demo asks the user to set."""
     words = [line.split() for line in demo.out if line.split()[:1] == ["export"]]
     return dict(variable.split("=", 1) for _, variable in words)
 
@@ -159,7 +159,7 @@ async def test_the_demo_replaces_the_member_and_reports(
 
 
 @pytest.mark.needs("minutes")
-async def test_it_names_the_programs_that_it_runs_and_ctrl_c_ends_them(demo: Demo) -> None:
+async def test_demo_lists_its_programs_and_ctrl_c_ends_them(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
     real = default_control_plane() == "real"
@@ -179,7 +179,7 @@ async def test_ctrl_c_leaves_nothing_behind(demo: Demo, moment: str) -> None:
 
 
 @pytest.mark.needs("time")
-async def test_a_demo_that_is_killed_takes_its_processes_along(demo: Demo) -> None:
+async def test_killing_the_demo_ends_its_processes(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
     assert len(demo.processes()) > 3
@@ -188,7 +188,7 @@ async def test_a_demo_that_is_killed_takes_its_processes_along(demo: Demo) -> No
 
 
 @pytest.mark.needs("time")
-async def test_it_can_be_looked_at_until_ctrl_c(demo: Demo) -> None:
+async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
     await demo.start(
         "--keep", "--drain", "replica", "--pdb", "keep", "--fault", "wipe", "--replica", "leader"
     )
@@ -202,7 +202,7 @@ async def test_it_can_be_looked_at_until_ctrl_c(demo: Demo) -> None:
 
 
 @pytest.mark.needs("time")
-async def test_a_worker_that_dies_is_named_with_its_last_words(demo: Demo) -> None:
+async def test_dead_worker_is_reported_with_its_last_output(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
     (worker,) = [pid for pid, command in _running(str(demo.directory)) if "worker.py" in command]
@@ -214,7 +214,7 @@ async def test_a_worker_that_dies_is_named_with_its_last_words(demo: Demo) -> No
 
 
 @pytest.mark.needs("minutes")
-async def test_a_lab_that_cannot_start_is_one_sentence(
+async def test_lab_start_failure_is_reported_in_one_sentence(
     demo: Demo, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     empty = tmp_path_factory.mktemp("empty")

@@ -1,4 +1,4 @@
-"""Half-states of the membership, each made by hand on real etcd: what the plan says, and what a run does."""
+"""Half-finished membership changes, made by hand on real etcd: what the plan reports, and what a run does."""
 
 import asyncio
 import shlex
@@ -29,7 +29,7 @@ WITHIN = 120
 
 
 async def typed(cluster, *arguments):
-    """Type `etcdctl` in a pod that works; etcd refuses a change for some seconds after another one."""
+    """Run `etcdctl` in a healthy pod; etcd refuses a membership change for some seconds after another one."""
     access = documented_access(Settings())
     command = etcdctl(list(arguments), access, endpoint=access.endpoint, seconds=5)
     async with asyncio.timeout(WITHIN):
@@ -52,7 +52,7 @@ async def remove(cluster, url=PEER_URL):
 
 
 async def as_written(harness, way_out):
-    """Carry out the command of a way out, as it is written."""
+    """Run the command of a remedy unchanged."""
     _, _, command = way_out.partition(" -- ")
     answer = await harness.cluster.execute(
         NAMESPACE, "kube-etcd-0", "kube-etcd", shlex.split(command.split(";")[0]), seconds=20
@@ -78,7 +78,7 @@ def way_out(plan, name):
     return next(check.way_out for check in plan.checks if check.name == name)
 
 
-async def test_the_plan_names_each_half_state_and_its_way_out():
+async def test_plan_names_each_half_finished_change_and_its_remedy():
     async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
         await a_member_without_a_pod(harness)
         await a_member_without_a_pod(harness, "--learner", fault="corrupt-wal")
@@ -119,7 +119,7 @@ async def another_initial_cluster(harness):
 
 
 async def no_peer_url_in_the_template(harness):
-    """The survivors' URLs tell it, or what `--initial-cluster` says of the member."""
+    """The peer URL is derived from the survivors' URLs, or from the member's entry in `--initial-cluster`."""
 
     def neither(words):
         return [word for word in words if not word.startswith(("--initial-advertise", "--initial-cluster="))]
@@ -143,7 +143,7 @@ async def added_and_never_started(harness):
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kind", [(), ("--learner",)])
 async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kind):
-    """The vendor's page adds it before the directory is emptied, and a person may stop there."""
+    """The vendor's runbook adds the member before the directory is emptied, and a person may stop there."""
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.destroy(FAILED)
         await remove(product.cluster)
@@ -182,8 +182,8 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
 
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("kubernetes", [REAL])
-async def test_a_pod_that_cannot_be_created_is_what_a_hold_names(tmp_path, kubernetes):
-    """Its member is not to be removed, and has not recovered; if somebody removes it, the next start adds it again."""
+async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path, kubernetes):
+    """The new member must not be removed, and has not recovered; if somebody removes it, the next run adds it again."""
     message = "no new pods tonight"
     async with (
         product_in_lab(LabOptions(kubernetes=kubernetes), tmp_path) as product,
@@ -219,7 +219,7 @@ async def test_a_pod_that_cannot_be_created_is_what_a_hold_names(tmp_path, kuber
 
 
 async def why_held(product, handle):
-    """Each line of the reason, once it is on hold."""
+    """Return the lines of the hold reason, once the run is on hold."""
     async with asyncio.timeout(WITHIN):
         while not (progress := await product.progress(handle)).waiting_for:  # noqa: ASYNC110 - only a query tells
             await asyncio.sleep(0.1)
@@ -227,11 +227,13 @@ async def why_held(product, handle):
 
 
 async def until_said(cluster, message):
-    """A policy holds, or holds no longer, some moments after it was changed; "" if nothing is said against the pod."""
+    """Wait until admission answers with this text ("" if it admits the pod); policies apply with a delay."""
     async with asyncio.timeout(WITHIN):
         while True:
             said = ""
-            with suppress(Conflict):  # the name is taken, which is said after the policy was asked
+            with suppress(
+                Conflict
+            ):  # the name conflict is reported only after the policy has admitted the pod
                 try:
                     await cluster.create(POD, pod_on("node-1", FAILED), NAMESPACE, dry_run=True)
                 except (Forbidden, Invalid) as error:

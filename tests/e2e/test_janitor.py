@@ -1,4 +1,4 @@
-"""Runs that are ended from outside: what they took away comes back, and no run that lives is ever touched."""
+"""The janitor restores what terminated runs have changed, and never touches a running workflow."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -46,7 +46,7 @@ async def draining(product: ProductHarness) -> Run:
 
 
 async def sweeps(client: Client) -> AsyncIterator[Restored]:
-    """What the sweeps that end from now on say of the one record."""
+    """Collect the verdicts on the one record from the sweeps that end from now on."""
     seen = set(await ended_sweeps(client))
     while True:
         for workflow_id in await ended_sweeps(client):
@@ -69,7 +69,7 @@ async def sweep(client: Client, workflow_id: str) -> RestoreResult:
 
 
 async def next_verdicts(client: Client, count: int) -> list[JanitorAction]:
-    """What the next sweeps say."""
+    """Return the verdicts of the next sweeps."""
     found: list[JanitorAction] = []
     async with asyncio.timeout(WITHIN):
         async for record in sweeps(client):
@@ -100,13 +100,13 @@ async def the_record(product: ProductHarness) -> Record:
 
 
 async def is_mid_way(product: ProductHarness) -> bool:
-    """The node of the failed replica is cordoned."""
+    """Whether the node of the failed replica is cordoned."""
     nodes = await product.cluster.find(NODE)
     return any(node["spec"].get("unschedulable") for node in nodes)
 
 
 async def reset(product: ProductHarness, run: Run) -> Run:
-    """To the beginning, as `temporal workflow reset` does it."""
+    """Reset the workflow to its beginning, as `temporal workflow reset` does."""
     again = await reset_to(product.client, run.id, FIRST_TASK)
     return product.client.get_workflow_handle(run.id, run_id=again, result_type=ReplacementResult)
 
@@ -127,7 +127,7 @@ async def test_a_run_terminated_during_the_drain_is_rolled_back_by_the_schedule(
 
 
 @pytest.mark.needs("time")
-async def test_a_run_terminated_after_the_removal_rests_safely_and_is_resumed(tmp_path: Path) -> None:
+async def test_run_terminated_after_the_removal_is_left_in_a_safe_state_and_resumed(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
         await product.destroy()
         run = await product.start()
@@ -148,7 +148,7 @@ async def test_a_run_terminated_after_the_removal_rests_safely_and_is_resumed(tm
 
 
 @pytest.mark.needs("time")
-async def test_a_run_that_lives_or_was_reset_is_not_touched(tmp_path: Path) -> None:
+async def test_running_or_reset_workflow_is_not_touched(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
         run = await draining(product)
         assert set(await next_verdicts(product.client, 3)) == {JanitorAction.RUNNING}
@@ -170,7 +170,7 @@ async def test_a_run_that_lives_or_was_reset_is_not_touched(tmp_path: Path) -> N
 
 
 @pytest.mark.needs("time")
-async def test_the_record_of_another_temporal_is_left_until_a_person_says_why_not(tmp_path: Path) -> None:
+async def test_record_of_another_temporal_is_restored_only_on_explicit_take_over(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **NO_SCHEDULE) as product:
         run = await draining(product)
         await run.terminate("its server is about to go")
@@ -204,7 +204,7 @@ async def elsewhere(product: ProductHarness, directory: Path) -> AsyncIterator[C
 
 
 @pytest.mark.needs("time")
-async def test_of_two_janitors_at_once_one_puts_everything_back(tmp_path: Path) -> None:
+async def test_only_one_of_two_concurrent_janitors_restores(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **NO_SCHEDULE) as product:
         run = await draining(product)
         await run.terminate("by mistake")

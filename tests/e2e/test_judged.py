@@ -1,4 +1,4 @@
-"""The last word on replacements that met faults: on a lab where nobody repairs anything, it finds what is wrong."""
+"""The final check of replacements under faults finds the problems in a lab that nobody has repaired."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.needs("namespaces")]
 
 
 @pytest.mark.needs("minutes")
-async def test_a_member_that_was_not_replaced_and_a_survivor_that_was_killed_are_found() -> None:
+async def test_judge_detects_an_unreplaced_member_and_a_killed_survivor() -> None:
     async with running_lab(LabOptions()) as lab:
         with pytest.raises(AssertionError) as found:
             await _harmed(lab)

@@ -37,7 +37,7 @@ async def test_a_drain_that_is_blocked_is_rolled_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("time")
-async def test_a_cancel_during_the_drain_puts_everything_back(tmp_path: Path) -> None:
+async def test_cancel_during_the_drain_rolls_everything_back(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
         await product.destroy()
@@ -55,10 +55,10 @@ async def test_a_cancel_during_the_drain_puts_everything_back(tmp_path: Path) ->
 
 
 @pytest.mark.needs("time")
-async def test_a_run_that_is_stopped_where_it_has_forgotten_what_it_began_puts_everything_back(
+async def test_run_cancelled_right_after_a_reset_rolls_everything_back(
     tmp_path: Path,
 ) -> None:
-    """Reset, and cancelled before its next task: it knows of the record, and of none of the steps behind it."""
+    """The run is cancelled before its next task: its history has the record, but none of the later steps."""
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
         await product.destroy()
@@ -81,7 +81,7 @@ async def test_a_run_that_is_stopped_where_it_has_forgotten_what_it_began_puts_e
 
 
 @pytest.mark.needs("time")
-async def test_a_worker_killed_after_the_removal_is_succeeded_by_another(tmp_path: Path) -> None:
+async def test_second_worker_continues_after_the_first_is_killed_past_the_removal(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.destroy()
         handle = await product.start()
@@ -94,8 +94,10 @@ async def test_a_worker_killed_after_the_removal_is_succeeded_by_another(tmp_pat
 
 
 @pytest.mark.needs("time")
-async def test_a_new_member_that_cannot_rejoin_leaves_existing_and_the_reason(tmp_path: Path) -> None:
-    """Past the removal the flag must not go back; the node does, no survivor may go, and the record says why."""
+async def test_flag_stays_existing_and_reason_is_recorded_if_the_new_member_cannot_join(
+    tmp_path: Path,
+) -> None:
+    """After the removal the flag must not be restored; the node is restored, and no survivor can be evicted."""
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.destroy()
         handle = await product.start(limits={"rejoin": "PT15S", "hold": "PT5S"})

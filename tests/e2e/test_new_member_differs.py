@@ -1,4 +1,4 @@
-"""A new member that has joined with other data than the survivors: people are told, and its way out works."""
+"""A new member whose data differs from the survivors' is reported, and the remedy works."""
 
 import asyncio
 
@@ -39,7 +39,7 @@ async def is_accepted(kubectl, removal):
 
 
 @pytest.mark.needs("time", "namespaces", "kubectl", "etcd-3.5")
-async def test_the_run_holds_and_replaces_it_again_once_it_is_removed(tmp_path):
+async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):
     async with product_behind_proxy(tmp_path) as product:
         assert (await product.etcdctl(FAILED, "put", "damaged", "as-written")).exit_code == 0
         last_change = Held()

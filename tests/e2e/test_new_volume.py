@@ -38,20 +38,20 @@ READ_A_CLASS = Right("get", "storage.k8s.io", "storageclasses")
 
 
 async def let_the_old_disk_go_with_its_claim(product: ProductHarness) -> None:
-    """Unless the replacement keeps it."""
+    """Have the old volume deleted with its claim, unless the replacement retains the volume."""
     policy = {"op": "replace", "path": "/spec/persistentVolumeReclaimPolicy", "value": "Delete"}
     await product.cluster.patch(VOLUME, volume_of("kube-etcd-1"), None, [policy])
 
 
 async def until(product: ProductHarness, holds: Callable[[LabStatus], bool]) -> None:
-    """Wait until it is true of the lab."""
+    """Wait until the condition holds in the lab."""
     async with asyncio.timeout(WITHIN):
         while not holds(await product.lab.status()):  # noqa: ASYNC110 - only the lab tells
             await asyncio.sleep(0.2)
 
 
 async def until_node_is_back(product: ProductHarness) -> None:
-    """Its kubelet ends what is left of the old pod; until then the lab asks that one, not the new member."""
+    """Wait until the node's kubelet has ended the old pod; until then the lab queries that pod, not the new member."""
     await product.lab.set_agent(NODE, running=True)
     await until(product, lambda lab: lab.nodes[NODE] and all(member.healthy for member in lab.members))
 
@@ -63,7 +63,7 @@ async def lose_for_good(product: ProductHarness, node: str) -> None:
 
 
 async def elsewhere(product: ProductHarness, **fields: Any) -> Run:
-    """A replacement that has been told that the node is off."""
+    """A replacement for which a person has confirmed that the node is off."""
     run = await product.start(new_volume=True, **fields)
     await asked(run)
     await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
@@ -77,7 +77,7 @@ async def node_of(product: ProductHarness, pod: str) -> str:
 
 
 async def revert_the_edit(product: ProductHarness) -> None:
-    """As a person or another controller does; with it, the next restart of a survivor could cost the quorum."""
+    """Revert the template edit, as somebody else might; a survivor's next restart could then cost the quorum."""
     found = await product.cluster.get(STATEFUL_SET, "kube-etcd", NAMESPACE)
     assert found is not None
     arguments = found["spec"]["template"]["spec"]["containers"][0]["args"]
@@ -102,7 +102,7 @@ async def until_joining(product: ProductHarness) -> None:
 
 @pytest.mark.needs("minutes", "kubectl")
 @pytest.mark.parametrize("kubernetes", [REAL])
-async def test_it_starts_elsewhere_on_a_new_volume_and_the_old_one_is_kept(
+async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_kept(
     tmp_path: Path, kubernetes: str
 ) -> None:
     """With the rights of `deploy/kubernetes/rbac.yaml`: no other is needed."""
@@ -139,10 +139,8 @@ async def test_it_starts_elsewhere_on_a_new_volume_and_the_old_one_is_kept(
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=TIME), REAL])
-async def test_a_new_member_that_is_lost_with_its_node_is_replaced_in_its_turn(
-    tmp_path: Path, kubernetes: str
-) -> None:
-    """The hold names the way out, and it leads to the end."""
+async def test_new_member_lost_with_its_node_is_replaced_too(tmp_path: Path, kubernetes: str) -> None:
+    """The hold names the remedy, and the remedy completes the replacement."""
     options = LabOptions.model_validate({"kubernetes": kubernetes, **ROOM_ELSEWHERE})
     async with product_in_lab(options, tmp_path) as product:
         failed = await product.destroy()
@@ -169,7 +167,7 @@ async def test_a_new_member_that_is_lost_with_its_node_is_replaced_in_its_turn(
 
 
 async def goes_on(product: ProductHarness, run: Run, end: str) -> Run:
-    """The run that goes on: this one, or the next after its end."""
+    """Return the run that continues: this run, or the next run once this one has ended."""
     if end == "terminate":
         await run.terminate("by mistake")
         assert (await restore(product.client)).outcome == "interrupted"
@@ -185,7 +183,7 @@ async def goes_on(product: ProductHarness, run: Run, end: str) -> Run:
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("end", ["abandon", "terminate", "retry"])
 async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: Path, end: str) -> None:
-    """A member was removed before, so nothing goes back to `new`: not while people are asked, nor after a failure."""
+    """A member is already removed, so the flag is not restored to `new` during a question or after a failure."""
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
     settings = {
@@ -216,6 +214,6 @@ async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: P
     nothing_lost(report)
     as_before(report)
     assert [member.healthy and not member.learner for member in report.members] == [True] * 3
-    kept = [volume_of(failed)] if end == "retry" else []  # another run has told of it
+    kept = [volume_of(failed)] if end == "retry" else []  # another run has reported it
     kept.append(volume_of(f"spare-{second}"))
     assert [left.split()[1] for left in result.left] == kept

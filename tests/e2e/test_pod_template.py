@@ -20,7 +20,7 @@ STRATEGIC = "application/strategic-merge-patch+json"
 
 
 @pytest.mark.needs("time", "kubectl", "etcd-3.5")
-async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_for(tmp_path: Path) -> None:
+async def test_probe_that_restarts_the_new_member_is_reported_during_the_wait(tmp_path: Path) -> None:
     """Only the new member has the probe, since no pod was restarted for it; what the wait says ends it.
 
     Nothing answers at the probe's port. Under a liveness probe the pod could be Ready before its first restart.
@@ -56,7 +56,7 @@ async def test_a_probe_that_restarts_the_new_member_is_named_while_it_is_waited_
 
 @pytest.mark.needs("time")
 async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_path: Path) -> None:
-    """Its Service hides it until then, and the leader sends the snapshot to its name."""
+    """The Service hides the member until it is in sync, but the leader sends the snapshot to its DNS name."""
     probe = {"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1}
     async with (
         product_in_lab(LabOptions(shapes=("on-delete",)), tmp_path) as product,
@@ -80,8 +80,8 @@ async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_pa
 
 
 @pytest.mark.needs("time")
-async def test_a_partition_that_was_left_over_stays_and_restarts_nobody(tmp_path: Path) -> None:
-    """Its rollout never ends: only the last pod has the new template, and the replaced one gets it, too."""
+async def test_leftover_partition_is_kept_and_restarts_no_survivor(tmp_path: Path) -> None:
+    """The rollout never ends: only the last pod has the new template, and the replaced pod gets it, too."""
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}
     template = {"metadata": {"annotations": {"tried": "on the last pod first"}}}
     async with (

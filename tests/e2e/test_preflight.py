@@ -1,4 +1,4 @@
-"""What the preflight says of a real cluster, and that looking changes nothing."""
+"""What the preflight reports about a real cluster, and that it changes nothing."""
 
 from pathlib import Path
 
@@ -34,7 +34,7 @@ async def refusal(product: ProductHarness, **fields: object) -> dict[str, str]:
 
 
 @pytest.mark.needs("minutes")
-async def test_looking_changes_nothing_and_refusals_name_their_evidence(tmp_path: Path) -> None:
+async def test_preflight_changes_nothing_and_refusals_name_their_evidence(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         before = await versions(product)
         assert list(await refusal(product)) == ["exactly one failed member"]

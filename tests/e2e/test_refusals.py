@@ -1,4 +1,4 @@
-"""Every reason to refuse that a lab can show: each is seen to refuse, and to be gone once it is mended."""
+"""Every refusal that a lab can produce appears, and disappears once its cause is fixed."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -74,7 +74,7 @@ async def owner_says(harness: ActivityHarness, status: Any, *, v2: bool = False)
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_every_refusal_is_shown_at_once_and_is_gone_once_it_is_mended(
+async def test_all_refusals_are_shown_together_and_disappear_once_fixed(
     tmp_path: Path, kubernetes: str
 ) -> None:
     async with activities_in_lab(LabOptions.model_validate({"kubernetes": kubernetes})) as harness:
@@ -149,7 +149,7 @@ async def what_is_no_reason_to_refuse_is_a_warning(harness: ActivityHarness, tmp
 
 
 async def until_blocked(harness: ActivityHarness) -> None:
-    """A budget counts its pods some moments after it is made; until then it lets nobody go, and does not say why."""
+    """Wait until a new PDB has counted its pods; until then it denies every eviction without giving the reason."""
     pod = await harness.kube.get("pods", "kube-controller-manager-0", OTHER_NAMESPACE)
     async with asyncio.timeout(60):
         while True:
@@ -216,7 +216,7 @@ async def a_world_that_holds_still_is_told_from_one_that_moved(harness: Activity
 
 
 async def somebody_applies_the_strategy(harness: ActivityHarness) -> None:
-    """The way out is carried out as it is written, and works."""
+    """The remedy works when it is run unchanged."""
     applied = {"apiVersion": "apps/v1", "kind": "StatefulSet", **named("kube-etcd")}
     applied["spec"] = {"updateStrategy": {"type": "RollingUpdate"}}
     path = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/kube-etcd"

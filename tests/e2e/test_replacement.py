@@ -37,8 +37,8 @@ async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) ->
         pytest.param("3.7", marks=pytest.mark.needs("etcd-3.7", "time")),
     ],
 )
-async def test_every_line_of_etcd_is_replaced_alike(tmp_path: Path, line: str) -> None:
-    """As a learner, and with a snapshot: its tools differ."""
+async def test_replacement_works_on_every_etcd_release_line(tmp_path: Path, line: str) -> None:
+    """The member joins as a learner, and a snapshot is taken: the tools differ between release lines."""
     etcd = next(folder for folder in etcd_assets() if folder.name.startswith(f"{line}."))
     kept = tmp_path / "snapshots"
     kept.mkdir()

@@ -43,7 +43,7 @@ async def etcdctl(product: ProductHarness, pod: str, *words: str) -> str:
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [REAL])
 @pytest.mark.parametrize("source", [KEPT, SAVED])
-async def test_a_user_cluster_without_a_quorum_comes_back(
+async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(
     tmp_path: Path, source: str, kubernetes: str
 ) -> None:
     kept = tmp_path / "kept"

@@ -44,7 +44,7 @@ pytestmark = [pytest.mark.needs("namespaces", "kubernetes", "kubectl", "etcd-3.5
 
 
 def newest_etcd() -> Path:
-    """One whose etcdutl can increase the revision."""
+    """Return an etcd release whose etcdutl can increase the revision."""
     return next(folder for folder in etcd_assets() if folder.name.startswith("3.5."))
 
 
@@ -56,7 +56,7 @@ def tools(directory: Path, etcd: Path) -> Path:
 
 
 async def run_api_server(lab: LabClient) -> None:
-    """Instead of the lab's three that do nothing, one that is real."""
+    """Run one real API server instead of the lab's three placeholders."""
     container = {
         "name": "kube-apiserver",
         "image": "registry.example/kube-apiserver:lab",
@@ -77,7 +77,7 @@ async def run_api_server(lab: LabClient) -> None:
 
 
 async def answer(kubectl: Kubectl, *words: str) -> str:
-    """What the user cluster's API server says, once it is ready."""
+    """Return the response of the user cluster's API server, once it is ready."""
     inside = ("exec", "kube-apiserver-0", "--", *API)
     async with asyncio.timeout(180):
         while True:
@@ -90,7 +90,7 @@ async def answer(kubectl: Kubectl, *words: str) -> str:
 
 
 def scaled(audit_log: Path) -> list[tuple[str, int]]:
-    """What was scaled to how many, in the order of the requests."""
+    """Return each scaled workload with its replica count, in the order of the requests."""
     entries = [json.loads(line) for line in audit_log.read_text().splitlines()]
     return [
         (entry["objectRef"]["name"], entry["requestObject"]["spec"]["replicas"])

@@ -1,4 +1,4 @@
-"""Of a whole replacement nothing secret stays anywhere, and Temporal cannot read what is stored there."""
+"""A replacement leaves no secret anywhere, and Temporal cannot read the payloads that it stores."""
 
 import base64
 import json
@@ -40,7 +40,7 @@ ALERT = {
 
 
 def needles(secret):
-    """What is left of it wherever it is quoted, as it is or in base64; of a key in PEM its first line."""
+    """Return the strings that reveal a secret: plain or in base64, and for a PEM key its first line."""
     lines = secret.splitlines()
     text = lines[1] if b"-----BEGIN" in lines[0] else secret
     return {text, base64.b64encode(secret)[40:100] or base64.b64encode(secret).rstrip(b"=")[:-1]}
@@ -68,7 +68,7 @@ def test_a_secret_is_found_in_any_form():
 
 @pytest.fixture
 async def receiver():
-    """Takes every notice, at any path."""
+    """An HTTP server that accepts every notification, at any path."""
     bodies = []
 
     async def take(request):
@@ -119,14 +119,14 @@ def rows(url):
 
 @pytest.fixture
 def audit():
-    """The URL of a PostgreSQL, with the password in it."""
+    """The URL of a PostgreSQL database, including the password."""
     with postgres.with_password("secretOfTheAudit") as url:
         yield url
 
 
 @pytest.fixture
 def tokens(tmp_path):
-    """The API's, by the name of who has them."""
+    """The API's tokens, by holder."""
     made = {role: new_token(role, [role]) for role in ("start", "alert")}
     for _, token in made.values():
         add(tmp_path / "tokens", token)
@@ -156,7 +156,7 @@ async def guarded_product(directory, settings, options):
 
 
 async def ask(url, token, body):
-    """Show the API a token, and return what it answers."""
+    """Send a request with this token to the API, and return the response."""
     async with httpx.AsyncClient(headers={"Authorization": f"Bearer {token}"}, timeout=60) as http:
         response = await http.post(url, json=body)
     assert response.is_success, response.text
@@ -164,9 +164,9 @@ async def ask(url, token, body):
 
 
 async def searched(tmp_path, receiver, audit, tokens, replace, options, destroyed=()):
-    """What stays anywhere after `replace` has run, without a secret.
+    """Run `replace`, and search everything that it leaves for secrets.
 
-    Temporal, the API and the audit's database ask who it is.
+    Temporal, the API and the audit's database all require authentication.
     """
     url, notices = receiver
     keys = tmp_path / "keys"
@@ -220,7 +220,7 @@ async def searched(tmp_path, receiver, audit, tokens, replace, options, destroye
     places["notices"] = b"".join(notices)
     assert [name for name in secrets if name.endswith(".key")]
     assert [where for where, text in places.items() if NAMESPACE.encode() not in text] == []
-    pager = ("REPLACE_ETCD_NOTIFY_PAGERDUTY_KEY", "notices")  # PagerDuty knows its sender by it
+    pager = ("REPLACE_ETCD_NOTIFY_PAGERDUTY_KEY", "notices")  # PagerDuty identifies the sender by this key
     assert found(secrets, places) - {pager} == set()
     assert REASON.encode() in places["histories"]
     assert REASON.encode() not in stored
@@ -230,7 +230,7 @@ async def searched(tmp_path, receiver, audit, tokens, replace, options, destroye
 
 @pytest.mark.needs("minutes", "namespaces")
 async def test_a_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver, audit, tokens) -> None:
-    """Neither a whole one nor one that is refused, since every member is healthy."""
+    """This holds for a complete replacement, and for one that is refused because every member is healthy."""
 
     async def replace(product, result_of):
         replaced(await result_of(REQUEST), await product.judgement())
@@ -241,7 +241,7 @@ async def test_a_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver,
 
 
 @pytest.mark.needs("time", "namespaces")
-async def test_nor_does_one_that_fails_in_a_step(tmp_path: Path, receiver, audit, tokens) -> None:
+async def test_failed_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver, audit, tokens) -> None:
     """This etcd asks for a password, too."""
     budget = BLOCKING["metadata"]
 

@@ -1,7 +1,7 @@
-"""Shapes of admin clusters met in the wild: each is carried out, judged like any other, or refused with a way out.
+"""Shapes of real admin clusters: each is either replaced and judged as usual, or refused with a remedy.
 
-Many of them go together into the user clusters of variants.py, in CI; in `make test-full` each stands alone. Those
-that are refused need only a plan, and share one lab.
+CI combines many shapes in the user clusters of variants.py; `make test-full` runs each alone. The refused shapes need
+only a plan, and share one lab.
 """
 
 import asyncio
@@ -31,7 +31,9 @@ ETCD_PODS = {"matchLabels": {"app": "kube-etcd"}}
 @pytest.mark.parametrize(
     "shapes", [IN_COMMAND, *((name,) for name in SHAPES if name != "network-disks")], ids="+".join
 )
-async def test_a_shape_is_carried_out(tmp_path: Path, kubernetes: str, shapes: tuple[str, ...]) -> None:
+async def test_member_is_replaced_in_each_supported_shape(
+    tmp_path: Path, kubernetes: str, shapes: tuple[str, ...]
+) -> None:
     lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": shapes})
     async with product_in_lab(lab, tmp_path) as product:
         await product.destroy(fault="corrupt-db")
@@ -42,7 +44,7 @@ async def test_a_shape_is_carried_out(tmp_path: Path, kubernetes: str, shapes: t
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_beside_others_and_under_a_budget_that_its_controller_makes_again(
+async def test_member_is_replaced_on_a_shared_node_under_a_controller_owned_pdb(
     tmp_path: Path, kubernetes: str
 ) -> None:
     """Other user clusters, and a pod that nobody may evict, share the node; the budget has a controller of its own."""
@@ -71,7 +73,7 @@ async def test_beside_others_and_under_a_budget_that_its_controller_makes_again(
 
 
 async def others(admin: KubeClient) -> dict[str, Any]:
-    """Everything of other user clusters that a replacement could touch: which object it is, and how it should be."""
+    """Return the identity and spec of every object of other user clusters that a replacement could touch."""
     found = {}
     for resource in ("pods", "statefulsets", "poddisruptionbudgets", "persistentvolumeclaims"):
         for namespace in (OTHER_NAMESPACE, "default"):
@@ -83,7 +85,7 @@ async def others(admin: KubeClient) -> dict[str, Any]:
 
 @asynccontextmanager
 async def made_again(admin: KubeClient) -> AsyncIterator[None]:
-    """A controller that owns the budget: makes it where it is missing, and puts its spec back where it differs."""
+    """Act as a controller that owns the PDB: recreate it if it is missing, and restore its spec if it differs."""
     operator = await admin.create("configmaps", named("operator"), NAMESPACE)
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "operator", "controller": True}
     owner["uid"] = operator["metadata"]["uid"]
@@ -116,8 +118,8 @@ async def counted(admin: KubeClient) -> bool:
 
 @pytest.mark.needs("minutes")
 @pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=pytest.mark.needs("time")), REAL])
-async def test_a_shape_that_is_not_carried_out_is_refused(kubernetes: str) -> None:
-    """Several at once, since a plan takes some seconds; each is gone once its way out is taken."""
+async def test_unsupported_shape_is_refused(kubernetes: str) -> None:
+    """Several shapes at once, since a plan takes some seconds; each refusal disappears once its remedy is applied."""
     shapes = ("network-disks", "soft-anti-affinity", "on-delete")
     lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": shapes})
     async with activities_in_lab(lab) as harness:
@@ -133,7 +135,7 @@ async def test_a_shape_that_is_not_carried_out_is_refused(kubernetes: str) -> No
 
 
 async def a_pod_that_could_start_elsewhere(harness: ActivityHarness, own: str) -> None:
-    """The way out is taken as it is written, and stays for the rest; and no Secret has such a name."""
+    """The remedy is run unchanged and stays in effect for the rest of the test; and no Secret has such a name."""
     others = [node for node in NODES if node != own]
     plan = await harness.plan({"certificates_secret_prefix": "etcd-"})
     assert refused(plan) == {"start elsewhere", "certificates Secret"}
@@ -184,7 +186,7 @@ async def cordon(harness: ActivityHarness, node: str, *, to: bool) -> None:
 
 
 async def an_admission_that_refuses(harness: ActivityHarness) -> None:
-    """What refuses it here is its name; a quota or a policy answers in the same place."""
+    """Admission rejects the Pod here for its name; a quota or a policy would reject it at the same point."""
     plan = await harness.plan({"utility_name_prefix": "Not_A_Name"})
     assert refused(plan) == {"admission of the utility Pod"}
     assert "metadata.name" in said_of(plan, "admission of the utility Pod")[1]

@@ -132,7 +132,7 @@ def is_the_transfer(where: Sequence[Any]) -> bool:
 def in_the_middle(
     prepared: PreparedSnapshot, monkeypatch: pytest.MonkeyPatch, event: Callable[[], Awaitable[None]]
 ) -> None:
-    """Let something happen once a part of the file has come."""
+    """Run an action once a part of the file has been transferred."""
     stream: Streamed = prepared.cluster.stream
 
     async def meddled(*where: Any, **limits: Any) -> CommandResult:
@@ -154,7 +154,7 @@ def in_the_middle(
 def before_the_stream(
     prepared: PreparedSnapshot, monkeypatch: pytest.MonkeyPatch, event: Callable[[], Awaitable[object]]
 ) -> None:
-    """Let something happen between the look at the file and its transfer."""
+    """Run an action between the inspection of the file and its transfer."""
     stream: Streamed = prepared.cluster.stream
 
     async def meddled(*where: Any, **limits: Any) -> CommandResult:
@@ -188,7 +188,7 @@ def restored(snapshot: Snapshot, etcd: Path, directory: Path) -> bytes:
 
 
 async def kept_and_restored(prepared: PreparedSnapshot, directory: Path, etcd: Path) -> Snapshot:
-    """The promise of a good snapshot."""
+    """Assert that the snapshot is kept and can be restored."""
     await prepared.put("the-key", "the-value-that-must-come-back")
     taken = await prepared.take(directory)
     snapshot = taken.snapshot
@@ -216,7 +216,7 @@ async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kind", LABS)
-async def test_other_lines_of_etcd_and_a_real_control_plane_serve_alike(
+async def test_snapshot_works_on_other_etcd_releases_and_a_real_control_plane(
     kind: dict[str, str], tmp_path: Path
 ) -> None:
     etcd = etcd_folder()
@@ -229,7 +229,7 @@ async def test_other_lines_of_etcd_and_a_real_control_plane_serve_alike(
 
 
 @pytest.mark.needs("time")
-async def test_no_more_than_a_piece_of_it_is_ever_held(
+async def test_snapshot_is_never_held_in_memory_as_a_whole(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tracemalloc.start()
@@ -244,20 +244,20 @@ async def test_no_more_than_a_piece_of_it_is_ever_held(
 
 
 @pytest.mark.needs("time")
-async def test_without_a_directory_it_is_skipped_and_says_so(prepared: PreparedSnapshot) -> None:
+async def test_snapshot_is_reported_as_skipped_without_a_directory(prepared: PreparedSnapshot) -> None:
     taken = await prepared.take(None)
     assert taken.snapshot is None
     assert taken.note.startswith("skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
 
 
 @pytest.mark.needs("time")
-async def test_without_a_directory_a_required_one_is_refused(prepared: PreparedSnapshot) -> None:
+async def test_required_snapshot_is_refused_without_a_directory(prepared: PreparedSnapshot) -> None:
     with pytest.raises(SnapshotRefused, match="REPLACE_ETCD_SNAPSHOT_DIR is not set"):
         await prepared.take(None, required=True)
 
 
 @pytest.mark.needs("time")
-async def test_a_connection_that_breaks_leaves_nothing_and_the_next_attempt_begins_anew(
+async def test_broken_connection_leaves_no_file_and_the_next_attempt_starts_over(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as meddled:
@@ -271,7 +271,7 @@ async def test_a_connection_that_breaks_leaves_nothing_and_the_next_attempt_begi
 
 
 @pytest.mark.needs("time")
-async def test_one_that_ends_too_early_is_not_kept(
+async def test_truncated_snapshot_is_not_kept(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As some kubelets lose the end of a long output, with a Status that says Success."""
@@ -283,7 +283,7 @@ async def test_one_that_ends_too_early_is_not_kept(
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize(("attempt", "error"), [(1, SnapshotDamaged), (ATTEMPTS, SnapshotRefused)])
-async def test_a_changed_byte_is_found_by_the_checksum_and_final_at_last(
+async def test_checksum_mismatch_is_retried_and_finally_fails(
     prepared: PreparedSnapshot,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -325,7 +325,7 @@ async def test_a_directory_that_is_gone_is_refused_before_anything_is_saved(
 async def test_a_disk_that_fills_up_meanwhile_is_refused_too(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The worker's directory goes away: an error of its disk, which no other attempt would mend."""
+    """The worker's directory disappears: a disk error that a retry would not fix."""
 
     async def vanish() -> None:
         (tmp_path / NAMESPACE).rename(tmp_path / "elsewhere")
@@ -339,7 +339,7 @@ async def test_a_disk_that_fills_up_meanwhile_is_refused_too(
 async def test_a_command_of_an_earlier_attempt_is_ended_and_its_files_are_removed(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
-    """Its connection is gone, the command goes on; a process that only has the pid of one is left alone."""
+    """The earlier command outlives its connection; an unrelated process that reuses its pid is left alone."""
     earlier = ["/bin/sh", "-c", LIMITED, "sh", "/snapshot/earlier.pid", "600"]
     earlier += ["sh", "-c", "touch $1; sleep 600", "sh", "/snapshot/earlier.db.part"]
     stranger = ["/bin/sh", "-c", "echo $$ >/snapshot/stranger.pid; exec sleep 601"]
@@ -362,7 +362,7 @@ async def test_a_command_of_an_earlier_attempt_is_ended_and_its_files_are_remove
 
 
 @pytest.mark.needs("time")
-async def test_an_attempt_that_is_late_keeps_nothing(
+async def test_stale_attempt_keeps_no_file(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def another_takes_the_record() -> None:
@@ -379,7 +379,7 @@ async def test_an_attempt_that_is_late_keeps_nothing(
 
 
 @pytest.mark.needs("time")
-async def test_a_stop_leaves_nothing(
+async def test_cancelled_snapshot_leaves_no_file(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     environment = ActivityEnvironment()
@@ -395,7 +395,9 @@ async def test_a_stop_leaves_nothing(
 
 
 @pytest.mark.needs("time")
-async def test_another_pod_under_the_name_is_left_alone(prepared: PreparedSnapshot, tmp_path: Path) -> None:
+async def test_other_pod_with_the_utility_pod_name_is_left_alone(
+    prepared: PreparedSnapshot, tmp_path: Path
+) -> None:
     with pytest.raises(PreconditionFailed, match="utility Pod"):
         await prepared.take(tmp_path, utility_uid="another")
     assert files(tmp_path) == []

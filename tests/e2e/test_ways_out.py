@@ -1,4 +1,4 @@
-"""Each way out is pasted into a shell while a member is down: no survivor restarts, and the plan gets further."""
+"""Each remedy is pasted into a shell while a member is down: no survivor restarts, and the plan gets further."""
 
 import json
 
@@ -60,7 +60,7 @@ async def learner_without_a_pod(context):
 
 
 async def as_it_is(context):
-    """The lab is in this situation from its start."""
+    """Change nothing: the lab starts in this situation."""
 
 
 async def flag_and_variable(context):
@@ -215,7 +215,7 @@ async def name_of_the_utility_pod_is_taken(context):
 
 
 async def claim_is_being_deleted(context):
-    """The way out removes the member, so this is the last row."""
+    """The remedy removes the member, so this is the last row."""
     await context.kubectl("delete", "pvc", claim_of(context.failed), "--wait=false")
 
 
@@ -291,7 +291,7 @@ SLOW = [
         pytest.param(SLOW, id="slow", marks=pytest.mark.needs("time")),
     ],
 )
-async def test_each_way_out_lets_the_plan_get_further(tmp_path, kubernetes, rows):
+async def test_each_remedy_lets_the_plan_get_further(tmp_path, kubernetes, rows):
     """The last pod fails, so that scaling down stops no survivor."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
     async with judged_context(options, "kube-etcd-2", tmp_path) as context:
@@ -344,7 +344,7 @@ WITH_A_CONFIG_MAP = [
 
 
 @pytest.mark.needs("time")
-async def test_each_way_out_for_options_in_a_config_map(tmp_path, kubernetes):
+async def test_each_remedy_works_for_options_in_a_config_map(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("options-in-config-map",))
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
         await run_rows(context, WITH_A_CONFIG_MAP)
@@ -359,7 +359,7 @@ async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kuberne
 
 @pytest.mark.needs("time")
 @carries_out("preflight.members.failed_member._has_peer_url")
-async def test_a_member_whose_peer_url_nothing_tells_is_added_by_hand(tmp_path, kubernetes):
+async def test_member_with_unknown_peer_url_can_be_added_by_hand(tmp_path, kubernetes):
     """The template names no peer URL, and those of the survivors follow no common pattern."""
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
     async with judged_context(options, "kube-etcd-2", tmp_path) as context:

@@ -42,13 +42,13 @@ async def survey(product: ProductHarness, **fields: Any) -> Survey:
 
 
 async def lose(product: ProductHarness, node: str) -> None:
-    """As people practise it."""
+    """Lose the node, as people do in a drill."""
     async with asyncio.timeout(WITHIN):
         assert await break_lab(product.lab.layout.directory, None, node, "corrupt-wal") == Exit.OK
 
 
 @pytest.mark.needs("time")
-async def test_what_has_failed_is_found_and_replaced(tmp_path: Path) -> None:
+async def test_failed_replicas_are_found_and_replaced(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         failed = await product.destroy()
         run = await start(product)
@@ -66,7 +66,7 @@ async def test_what_has_failed_is_found_and_replaced(tmp_path: Path) -> None:
 async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confirmation(
     tmp_path: Path,
 ) -> None:
-    """Its volume is on the network, so that its data is there, too."""
+    """The volume is network storage, so the replica keeps its data."""
     async with product_in_lab(ON_THE_NETWORK, tmp_path) as product:
         await product.lab.start_traffic()
         await lose(product, NODE)
@@ -86,7 +86,7 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
 
 @pytest.mark.needs("time")
 async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(tmp_path: Path) -> None:
-    """Its replica, whose disk was there, starts elsewhere on a new one."""
+    """The replica, whose disk was on that node, starts elsewhere on a new volume."""
     async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
         await product.lab.start_traffic()
         await lose(product, NODE)
@@ -112,10 +112,10 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
     ],
     ids=["node", "all", "only the pods deleted"],
 )
-async def test_what_was_on_a_lost_node_is_found_by_its_volume(
+async def test_replica_of_a_lost_node_is_found_by_its_volume(
     tmp_path: Path, where: dict[str, str], deleted: str
 ) -> None:
-    """Nobody has looked before its pods were deleted; whoever does not ask for a new volume is told to."""
+    """No survey ran before the node's pods were deleted; a request without a new volume is advised to ask for one."""
     async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
         await product.lab.start_traffic()
         if deleted == "node":
@@ -142,7 +142,7 @@ async def test_what_was_on_a_lost_node_is_found_by_its_volume(
 
 
 @pytest.mark.needs("time", "namespaces")
-async def test_after_a_dead_node_all_user_clusters_are_back_but_the_one_that_is_refused(
+async def test_all_user_clusters_of_a_dead_node_recover_except_the_refused_one(
     tmp_path: Path,
 ) -> None:
     """One confirmation and one approval; meanwhile the worker is killed, too."""

@@ -1,7 +1,7 @@
-"""Attacks on the wipe: under a running etcd, by a late order, through a wrong path; on real etcd.
+"""Attacks on the wipe, on real etcd: under a running member, by a stale attempt, through a wrong path.
 
-A wipe under a running member passes every health check until that member's next restart, so nothing but the
-command itself can be trusted to refuse.
+A wipe under a running member passes every health check until that member's next restart, so only the wipe command
+itself can be trusted to refuse.
 """
 
 import uuid
@@ -97,7 +97,7 @@ async def beside(cluster: AdminCluster) -> Beside:
     return Beside(harness, ready.uid, ready.member_inode)
 
 
-async def test_the_wipe_refuses_itself_wherever_it_could_harm(cluster: AdminCluster, tmp_path: Path) -> None:
+async def test_wipe_command_refuses_wherever_it_could_do_harm(cluster: AdminCluster, tmp_path: Path) -> None:
     pod = await beside(cluster)
     assert pod.inode.isdigit()
     assert "member" in await pod.files()

@@ -39,7 +39,7 @@ async def grant(scratch: ScratchNamespace, rules: list[Json], subject: Json) -> 
 
 
 async def until_allowed(call: Any) -> Any:
-    """Repeat a call until the authorizer has heard of the new rule."""
+    """Repeat a call until the authorizer has the new rule."""
     for attempt in range(200):
         try:
             return await call()
@@ -49,7 +49,7 @@ async def until_allowed(call: Any) -> Any:
     raise AssertionError
 
 
-async def test_nobody_is_anonymous(control_plane: ControlPlane, pki: AdminPki) -> None:
+async def test_anonymous_request_is_refused(control_plane: ControlPlane, pki: AdminPki) -> None:
     context = ssl.create_default_context(cafile=str(pki.ca))
     async with KubeClient(Access(control_plane.url, context)) as nobody:
         with pytest.raises(ApiError) as refusal:
@@ -69,7 +69,7 @@ async def test_a_certificate_of_another_authority_is_refused(
         assert getattr(refusal.value, "code", 401) == 401
 
 
-async def test_the_server_is_who_the_kubeconfig_says(control_plane: ControlPlane) -> None:
+async def test_server_certificate_matches_the_kubeconfig(control_plane: ControlPlane) -> None:
     access = read_kubeconfig(control_plane.kubeconfig)
     assert access.server == control_plane.url
     assert access.context.verify_mode == ssl.CERT_REQUIRED
@@ -169,7 +169,9 @@ async def test_an_eviction_needs_its_own_right_dry_run_too(
         await scratch.refused(403, stranger.delete("pods", "p", scratch.namespace))
 
 
-async def test_a_subresource_is_not_in_its_resource(scratch: ScratchNamespace, stranger: KubeClient) -> None:
+async def test_rule_for_a_resource_does_not_cover_its_subresources(
+    scratch: ScratchNamespace, stranger: KubeClient
+) -> None:
     await scratch.pod(nodeName="somewhere")
     subject = {"kind": "User", "name": "alice"}
     await grant(scratch, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["*"]}], subject)
@@ -210,7 +212,7 @@ async def test_a_cluster_role_binding_holds_everywhere(
         await until_allowed(lambda: stranger.list("nodes"))
 
 
-async def test_one_can_ask_what_one_may(
+async def test_user_can_review_own_access(
     scratch: ScratchNamespace, stranger: KubeClient, client: KubeClient
 ) -> None:
     subject = {"kind": "User", "name": "alice"}
@@ -229,7 +231,7 @@ async def test_one_can_ask_what_one_may(
     assert await may(client, verb="delete", resource="pods")
 
 
-async def test_one_can_ask_for_the_rules_of_a_namespace(
+async def test_user_can_list_own_rules_in_a_namespace(
     scratch: ScratchNamespace, stranger: KubeClient, client: KubeClient
 ) -> None:
     rule = {"apiGroups": ["apps"], "resources": ["statefulsets"], "verbs": ["get"], "resourceNames": ["etcd"]}

@@ -36,14 +36,16 @@ async def test_a_precondition_that_does_not_hold_is_a_conflict(
     assert await client.find("configmaps", "c", scratch.namespace)
 
 
-async def test_preconditions_that_hold_let_it_go(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_matching_preconditions_allow_the_deletion(
+    scratch: ScratchNamespace, client: KubeClient
+) -> None:
     metadata = (await scratch.create("configmaps", {"metadata": {"name": "c"}}))["metadata"]
     wanted = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
     await client.delete("configmaps", "c", scratch.namespace, {"preconditions": wanted})
     assert await client.find("configmaps", "c", scratch.namespace) is None
 
 
-async def test_deleting_nothing_is_not_found(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_deleting_a_missing_object_is_not_found(scratch: ScratchNamespace, client: KubeClient) -> None:
     error = await scratch.refused(404, client.delete("pods", "p", scratch.namespace))
     assert error.reason == "NotFound"
 
@@ -54,7 +56,7 @@ async def test_a_dry_run_deletes_nothing(scratch: ScratchNamespace, client: Kube
     assert await client.find("configmaps", "c", scratch.namespace)
 
 
-async def test_a_pod_without_a_node_goes_at_once(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_unscheduled_pod_is_deleted_at_once(scratch: ScratchNamespace, client: KubeClient) -> None:
     await scratch.pod(nodeSelector={"nowhere": "true"})
     await client.delete("pods", "p", scratch.namespace)
     assert await client.find("pods", "p", scratch.namespace) is None
@@ -72,7 +74,7 @@ async def test_a_pod_on_a_node_is_marked_and_waits_for_its_kubelet(
     assert await client.find("pods", "p", scratch.namespace) is None
 
 
-async def test_a_pods_own_grace_counts(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_pods_own_grace_period_applies(scratch: ScratchNamespace, client: KubeClient) -> None:
     await scratch.pod(nodeName="somewhere", terminationGracePeriodSeconds=1)
     answer = await client.delete("pods", "p", scratch.namespace)
     assert answer["metadata"]["deletionGracePeriodSeconds"] == 1
@@ -105,7 +107,7 @@ async def test_a_finalizer_holds_an_object(scratch: ScratchNamespace, client: Ku
     assert await client.find("configmaps", "c", scratch.namespace) is None
 
 
-async def test_what_is_going_cannot_be_created_again_yet(
+async def test_name_of_a_terminating_object_cannot_be_reused(
     scratch: ScratchNamespace, client: KubeClient
 ) -> None:
     body = {"metadata": {"name": "c", "finalizers": ["example.com/hold"]}}
@@ -117,7 +119,7 @@ async def test_what_is_going_cannot_be_created_again_yet(
 
 
 @pytest.mark.parametrize("policy", [None, "Background", "Foreground"])
-async def test_dependents_go_with_their_owner(
+async def test_dependents_are_deleted_with_their_owner(
     scratch: ScratchNamespace, client: KubeClient, policy: str | None
 ) -> None:
     owner, dependent = await owner_and_dependent(scratch)
@@ -135,7 +137,7 @@ async def test_orphans_stay_and_lose_their_owner(scratch: ScratchNamespace, clie
     assert not left["metadata"].get("ownerReferences")
 
 
-async def test_an_object_whose_owner_never_was_is_collected(scratch: ScratchNamespace) -> None:
+async def test_object_whose_owner_never_existed_is_collected(scratch: ScratchNamespace) -> None:
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": OTHER}
     created = await scratch.create("configmaps", {"metadata": {"name": "c", "ownerReferences": [reference]}})
     await scratch.until_gone("configmaps", "c", uid_of(created))
@@ -159,7 +161,7 @@ async def test_a_collection_is_deleted_by_selector(scratch: ScratchNamespace, cl
     assert [obj["metadata"]["name"] for obj in left] == ["c"]
 
 
-async def test_a_namespace_that_goes_takes_all_with_it_and_lets_nothing_in(
+async def test_terminating_namespace_deletes_its_objects_and_admits_no_new_ones(
     scratch: ScratchNamespace, client: KubeClient
 ) -> None:
     name = f"{scratch.namespace}-2"

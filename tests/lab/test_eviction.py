@@ -36,7 +36,7 @@ async def fail(scratch: ScratchNamespace, kubelet: Kubelet, pod: str, healthy: i
 
 
 @pytest.mark.parametrize("budget", TWO_OF_THREE)
-async def test_the_budget_counts(scratch: ScratchNamespace, kubelet: Kubelet, budget: Json) -> None:
+async def test_pdb_status_counts_the_pods(scratch: ScratchNamespace, kubelet: Kubelet, budget: Json) -> None:
     await three_members(scratch, kubelet, **budget)
     status = (await scratch.get("poddisruptionbudgets", "pdb"))["status"]
     counts = {key: status[key] for key in ("currentHealthy", "desiredHealthy", "expectedPods")}
@@ -103,7 +103,7 @@ async def test_always_allow_admits_every_failed_pod(
     await client.evict("etcd-1", scratch.namespace)
 
 
-async def test_no_pod_may_go_under_max_unavailable_zero_but_a_failed_one_may_not_either(
+async def test_max_unavailable_zero_blocks_healthy_and_failed_pods(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await three_members(scratch, kubelet, maxUnavailable=0)
@@ -112,7 +112,7 @@ async def test_no_pod_may_go_under_max_unavailable_zero_but_a_failed_one_may_not
     await scratch.refused(429, client.evict("etcd-1", scratch.namespace))
 
 
-async def test_a_dry_run_tells_the_truth_and_changes_nothing(
+async def test_dry_run_gives_the_real_answer_and_changes_nothing(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await three_members(scratch, kubelet, minAvailable=2)
@@ -150,14 +150,14 @@ async def test_a_pending_pod_is_not_guarded(scratch: ScratchNamespace, client: K
     await client.evict("etcd-0", scratch.namespace)
 
 
-async def test_without_a_budget_every_pod_may_go(
+async def test_every_pod_can_be_evicted_without_a_pdb(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await three_members(scratch, kubelet)
     await client.evict("etcd-0", scratch.namespace)
 
 
-async def test_evicting_a_pod_that_is_going_succeeds(
+async def test_evicting_a_terminating_pod_succeeds(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await three_members(scratch, kubelet, minAvailable=2)
@@ -166,7 +166,7 @@ async def test_evicting_a_pod_that_is_going_succeeds(
     assert (await client.evict("etcd-0", scratch.namespace))["status"] == "Success"
 
 
-async def test_an_eviction_can_carry_the_uid_that_is_meant(
+async def test_eviction_can_carry_a_uid_precondition(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await three_members(scratch, kubelet)
@@ -177,7 +177,7 @@ async def test_an_eviction_can_carry_the_uid_that_is_meant(
 async def test_an_eviction_of_another_uid_is_a_conflict_and_uses_the_budget_up(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    """The budget is asked first: for two minutes it takes the pod for gone, and refuses every other."""
+    """The PDB is checked first: for two minutes it counts the pod as evicted, and refuses every other eviction."""
     await three_members(scratch, kubelet, minAvailable=2)
     other = {"preconditions": {"uid": "11111111-2222-3333-4444-555555555555"}}
     error = await scratch.refused(409, client.evict("etcd-0", scratch.namespace, other))
@@ -193,7 +193,7 @@ async def test_an_eviction_can_carry_a_grace_period(scratch: ScratchNamespace, c
     assert (await scratch.get("pods", "p"))["metadata"]["deletionGracePeriodSeconds"] == 5
 
 
-async def test_evicting_nothing_is_not_found(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_evicting_a_missing_pod_is_not_found(scratch: ScratchNamespace, client: KubeClient) -> None:
     error = await scratch.refused(404, client.evict("none", scratch.namespace))
     assert error.reason == "NotFound"
 
@@ -204,7 +204,7 @@ async def test_an_eviction_names_the_pod_of_its_path(scratch: ScratchNamespace, 
     await scratch.refused(400, client.create("pods", body, scratch.namespace, "p", "eviction"))
 
 
-async def test_a_budget_over_unmanaged_pods_counts_a_whole_number_only(
+async def test_pdb_with_integer_min_available_protects_unmanaged_pods(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await scratch.pod("a", labels={"app": "etcd"}, nodeName="somewhere")
@@ -214,7 +214,7 @@ async def test_a_budget_over_unmanaged_pods_counts_a_whole_number_only(
     await scratch.refused(429, client.evict("a", scratch.namespace))
 
 
-async def test_a_hung_pod_is_not_healthy_once_it_is_going(
+async def test_terminating_pod_does_not_count_as_healthy(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     await three_members(scratch, kubelet, minAvailable=2)

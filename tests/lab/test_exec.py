@@ -66,26 +66,26 @@ async def test_a_stream_that_breaks_ends_without_a_status(scratch: ScratchNamesp
     assert 3 not in await run(scratch, "true", pod="dying")
 
 
-async def test_no_such_pod(scratch: ScratchNamespace, node: str) -> None:
+async def test_missing_pod_gives_404(scratch: ScratchNamespace, node: str) -> None:
     assert await handshake_fails(scratch, pod="none") == 404
 
 
-async def test_no_such_container(scratch: ScratchNamespace, node: str) -> None:
+async def test_missing_container_gives_400(scratch: ScratchNamespace, node: str) -> None:
     await scratch.pod(nodeName=node)
     assert await handshake_fails(scratch, container="none") == 400
 
 
-async def test_a_pod_without_a_node(scratch: ScratchNamespace) -> None:
+async def test_unscheduled_pod_gives_400(scratch: ScratchNamespace) -> None:
     await scratch.pod(nodeSelector={"nowhere": "true"})
     assert await handshake_fails(scratch) == 400
 
 
-async def test_a_container_between_two_restarts(scratch: ScratchNamespace, node: str) -> None:
+async def test_restarting_container_gives_500(scratch: ScratchNamespace, node: str) -> None:
     await scratch.pod("restarting", nodeName=node)
     assert await handshake_fails(scratch, pod="restarting") == 500
 
 
-async def test_a_kubelet_that_is_not_there(
+async def test_unreachable_kubelet_gives_500(
     scratch: ScratchNamespace, client: KubeClient, unused_tcp_port: int
 ) -> None:
     name = await scratch.node()

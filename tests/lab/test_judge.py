@@ -1,4 +1,4 @@
-"""The judge sees what went wrong, and only that: good and bad stories, told without an etcd."""
+"""The judge reports what went wrong, and nothing else: good and bad scenarios, without an etcd."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def verdict(
     )
 
 
-def test_a_calm_operation_is_judged_clean() -> None:
+def test_undisturbed_operation_is_judged_clean() -> None:
     """Nothing lost, nothing restarted, protected all the time."""
     clean = verdict()
     assert (clean.lost_writes, clean.survivor_restarts, clean.seconds_without_pdb) == (0, 0, 0.0)
@@ -38,7 +38,7 @@ def test_a_calm_operation_is_judged_clean() -> None:
 
 
 def test_a_key_missing_on_one_member_alone_is_a_lost_write() -> None:
-    """A member that lacks an acknowledged key will serve its absence to somebody."""
+    """A member that lacks an acknowledged key would answer a client that the key does not exist."""
     read = {"kube-etcd-0": {"a", "b"}, "kube-etcd-1": {"a"}, "kube-etcd-2": {"a", "b"}}
     judged = verdict(read=read)
     assert judged.lost_writes == 1
@@ -50,13 +50,13 @@ def test_keys_missing_on_different_members_are_counted_once_each() -> None:
     assert lost_anywhere({"a", "b", "c"}, {"x": {"a", "b"}, "y": {"a", "c"}}) == 2
 
 
-def test_unknown_writes_that_arrived_are_not_held_against_anybody() -> None:
+def test_applied_writes_of_unknown_outcome_are_not_an_error() -> None:
     """More keys than were acknowledged are no loss."""
     assert lost_writes({"a"}, {"x": {"a", "unknown"}}) == {"x": 0}
 
 
 def test_no_member_could_be_read_means_everything_is_lost() -> None:
-    """Silence is not a pass."""
+    """Missing evidence must not count as a pass."""
     judged = verdict(read={}, unread=list(MEMBERS))
     assert judged.lost_writes == 2
     assert judged.unread_members == list(MEMBERS)
@@ -68,7 +68,7 @@ def test_a_split_cluster_loses_what_the_other_half_took() -> None:
 
 
 def test_restarts_of_the_failed_member_do_not_count() -> None:
-    """It crash-loops and is re-created: that is the operation."""
+    """The failed member crash-loops and is recreated as part of the replacement."""
     story = [*CALM, Sighting("kube-etcd-1", "uid-kube-etcd-1", 7), Sighting("kube-etcd-1", "new", 1)]
     assert restarts(story, "kube-etcd-1") == {}
 
@@ -107,7 +107,7 @@ def test_a_recreation_whose_end_was_not_seen_counts_too() -> None:
 
 
 def test_the_time_without_protection_is_added_up() -> None:
-    """Deleted, put back as a protection, replaced by the original."""
+    """The PDB is deleted, replaced by the temporary PDB, and then restored."""
     story = [
         Presence(0, present=True),
         Presence(10, present=False),

@@ -1,4 +1,4 @@
-"""kubectl against both: each command of the runbook, and those that a person looks around with."""
+"""kubectl against both control planes: the commands of the runbook, and those for inspecting a cluster."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def test_the_backup_over_a_budget_that_has_changed_is_a_conflict(
         await kubectl("apply", "-f", "-", feed=backup)
 
 
-async def test_the_backup_of_a_former_life_is_refused_server_side_and_not_found_by_replace(
+async def test_backup_of_a_deleted_object_fails_server_side_apply_and_replace(
     scratch: ScratchNamespace, kubectl: Kubectl
 ) -> None:
     await scratch.budget(minAvailable=2)
@@ -111,7 +111,7 @@ async def test_the_backup_of_a_former_life_is_refused_server_side_and_not_found_
 
 
 async def test_edit_changes_the_flag(scratch: ScratchNamespace, kubectl: Kubectl, tmp_path: Path) -> None:
-    """Steps 3 and 10, with an editor that a script plays."""
+    """Steps 3 and 10, with a script as the editor."""
     await scratch.stateful_set(replicas=0)
     editor = tmp_path / "editor"
     editor.write_text("#!/bin/sh\nsed -i s/initial-cluster-state=new/initial-cluster-state=existing/ $1\n")
@@ -128,7 +128,7 @@ async def test_edit_without_a_change_changes_nothing(scratch: ScratchNamespace, 
 
 
 @pytest.mark.parametrize("kind", ["json", "merge", "strategic"])
-async def test_patch(scratch: ScratchNamespace, kubectl: Kubectl, kind: str) -> None:
+async def test_patch_changes_an_object(scratch: ScratchNamespace, kubectl: Kubectl, kind: str) -> None:
     await scratch.create("configmaps", {"metadata": {"name": "c"}, "data": {"a": "1"}})
     body = '[{"op":"replace","path":"/data/a","value":"2"}]' if kind == "json" else '{"data":{"a":"2"}}'
     assert await kubectl("patch", "configmap", "c", f"--type={kind}", "-p", body) == "configmap/c patched\n"
@@ -206,9 +206,7 @@ async def test_rollout_status_waits_for_the_set(
     assert "complete" in await kubectl("rollout", "status", "statefulset/etcd", "--timeout=30s")
 
 
-async def test_describe_shows_what_happened(
-    scratch: ScratchNamespace, kubectl: Kubectl, kubelet: Kubelet
-) -> None:
+async def test_describe_shows_events(scratch: ScratchNamespace, kubectl: Kubectl, kubelet: Kubelet) -> None:
     node = await scratch.node()
     await scratch.pod(**scratch.on_own_nodes())
     await scratch.until_event("Scheduled", "p")
@@ -229,7 +227,7 @@ async def test_events_are_listed(scratch: ScratchNamespace, kubectl: Kubectl) ->
     assert "create Pod etcd-0" in await kubectl("get", "events")
 
 
-async def test_scale_and_labels(
+async def test_scale_and_label_work(
     scratch: ScratchNamespace, client: KubeClient, kubectl: Kubectl, kubelet: Kubelet
 ) -> None:
     await scratch.running_set()
@@ -242,7 +240,7 @@ async def test_scale_and_labels(
     await scratch.until_pods(lambda pods: len(pods) == 2)
 
 
-async def test_can_i_and_the_version(kubectl: Kubectl) -> None:
+async def test_can_i_and_version_work(kubectl: Kubectl) -> None:
     assert await kubectl("auth", "can-i", "delete", "pods") == "yes\n"
     assert "Server Version: v1.34" in await kubectl("version")
     resources = await kubectl("api-resources", "-o", "name")
@@ -265,7 +263,7 @@ async def test_a_watch_is_printed(scratch: ScratchNamespace, kubectl: Kubectl, k
     assert printed.splitlines()[1].split()[0] == "p"
 
 
-async def test_taint(scratch: ScratchNamespace, client: KubeClient, kubectl: Kubectl) -> None:
+async def test_taint_works(scratch: ScratchNamespace, client: KubeClient, kubectl: Kubectl) -> None:
     node = await scratch.node()
     await kubectl("taint", "node", node, "example.com/x=y:NoExecute")
     taints = (await client.get("nodes", node))["spec"]["taints"]

@@ -29,7 +29,7 @@ LEASES = "kube-node-lease"
 def control_plane(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki
 ) -> Iterator[ControlPlane]:
-    """A control plane that loses its patience with a silent node soon."""
+    """A control plane with a short grace period for silent nodes."""
     directory = tmp_path_factory.mktemp(request.param)
     with run_control_plane(request.param, directory, pki, node_grace=GRACE) as started:
         yield started
@@ -86,10 +86,10 @@ async def test_a_node_that_says_it_is_not_ready_is_tainted(
         await scratch.until(lambda node: not taints_of(node), "nodes", name, namespace="")
 
 
-async def test_a_silent_node_becomes_unknown_and_recovers_when_it_speaks(
+async def test_silent_node_becomes_unknown_and_recovers_with_its_heartbeat(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
-    """Its pods lose Ready, whatever runs on; those that do not tolerate it are marked, and nobody ends them."""
+    """Its pods lose Ready even if they still run; those without a toleration are marked for deletion, but stay."""
     name, other = await scratch.node(), await scratch.node()
     async with heartbeat(client, other):
         kubelet.hung.add("impatient")

@@ -20,7 +20,7 @@ async def test_a_new_object_has_an_identity(scratch: ScratchNamespace) -> None:
     assert (created["kind"], created["apiVersion"]) == ("ConfigMap", "v1")
 
 
-async def test_a_name_is_taken_once(scratch: ScratchNamespace) -> None:
+async def test_duplicate_name_is_refused(scratch: ScratchNamespace) -> None:
     await scratch.create("configmaps", CONFIG)
     error = await scratch.refused(409, scratch.create("configmaps", CONFIG))
     assert error.reason == "AlreadyExists"
@@ -28,7 +28,7 @@ async def test_a_name_is_taken_once(scratch: ScratchNamespace) -> None:
     assert error.status["details"] == {"name": "c", "kind": "configmaps"}
 
 
-async def test_what_does_not_exist_is_not_found_by_name(scratch: ScratchNamespace) -> None:
+async def test_missing_object_is_not_found(scratch: ScratchNamespace) -> None:
     error = await scratch.refused(404, scratch.get("statefulsets", "none"))
     assert error.reason == "NotFound"
     assert error.message == 'statefulsets.apps "none" not found'
@@ -103,7 +103,7 @@ async def test_replacing_an_older_version_is_a_conflict(
     )
 
 
-async def test_replacing_another_life_of_the_name_is_a_conflict(
+async def test_replacing_a_recreated_object_with_the_old_uid_is_a_conflict(
     scratch: ScratchNamespace, client: KubeClient
 ) -> None:
     first = await scratch.create("configmaps", CONFIG)
@@ -165,23 +165,23 @@ async def test_status_is_written_through_its_subresource_alone(
         ({"type": "OnDelete"}, {"type": "OnDelete"}),
     ],
 )
-async def test_the_update_strategy_that_is_left_out_differs_from_the_one_written(
+async def test_default_update_strategy_differs_from_an_explicit_rolling_update(
     scratch: ScratchNamespace, written: dict[str, Any] | None, stored: dict[str, Any]
 ) -> None:
-    """A restore must put back exactly what was there."""
+    """A restore must write exactly the original value."""
     given: dict[str, Any] = {} if written is None else {"updateStrategy": written}
     created = await scratch.stateful_set(replicas=0, **given)
     assert created["spec"]["updateStrategy"] == stored
     assert created["spec"]["podManagementPolicy"] == "OrderedReady"
 
 
-async def test_on_delete_does_not_bear_a_rolling_update(scratch: ScratchNamespace) -> None:
+async def test_on_delete_with_rolling_update_options_is_invalid(scratch: ScratchNamespace) -> None:
     strategy = {"type": "OnDelete", "rollingUpdate": {"partition": 0}}
     error = await scratch.refused(422, scratch.stateful_set(updateStrategy=strategy))
     assert error.status["details"]["causes"][0]["field"] == "spec.updateStrategy.rollingUpdate"
 
 
-async def test_a_pod_is_filled_in(scratch: ScratchNamespace) -> None:
+async def test_pod_defaults_are_filled_in(scratch: ScratchNamespace) -> None:
     spec = (await scratch.pod(nodeName="somewhere"))["spec"]
     assert spec["terminationGracePeriodSeconds"] == 30
     assert spec["restartPolicy"] == "Always"
@@ -227,7 +227,7 @@ async def test_a_stateful_set_selects_its_own_template(scratch: ScratchNamespace
     assert error.status["details"]["causes"][0]["field"] == "spec.template.metadata.labels"
 
 
-async def test_a_budget_has_one_of_two_bounds(scratch: ScratchNamespace) -> None:
+async def test_pdb_cannot_have_both_min_available_and_max_unavailable(scratch: ScratchNamespace) -> None:
     error = await scratch.refused(422, scratch.budget(minAvailable=1, maxUnavailable=1))
     assert "minAvailable and maxUnavailable cannot be both set" in error.message
 
@@ -250,7 +250,7 @@ async def test_secrets_can_be_written_as_text(scratch: ScratchNamespace) -> None
         ("app=b,tier=x", {"two"}),
     ],
 )
-async def test_labels_select(
+async def test_label_selectors_filter_a_list(
     scratch: ScratchNamespace, client: KubeClient, selector: str, found: set[str]
 ) -> None:
     for name, labels in (("one", {"app": "a"}), ("two", {"app": "b", "tier": "x"}), ("three", {"own": "1"})):
@@ -282,7 +282,7 @@ async def test_a_list_carries_a_resource_version(scratch: ScratchNamespace, clie
     assert int(answer["metadata"]["resourceVersion"]) > 0
 
 
-async def test_what_the_api_server_fills_in_around_a_container(scratch: ScratchNamespace) -> None:
+async def test_container_defaults_are_filled_in(scratch: ScratchNamespace) -> None:
     """Init containers, probes, references and projected volumes; a revision's content has all of it."""
     probe = {"httpGet": {"port": 2381}}
     sources = [{"secret": {"name": "a"}}, {"configMap": {"name": "b"}}]

@@ -151,7 +151,9 @@ async def test_an_apply_creates_and_then_merges(scratch: ScratchNamespace, clien
     assert again["data"] == {"a": "2"}
 
 
-async def test_an_apply_of_a_former_life_is_refused(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_apply_with_the_uid_of_a_deleted_object_is_refused(
+    scratch: ScratchNamespace, client: KubeClient
+) -> None:
     """What `kubectl apply --server-side` says to a backup of an object that was deleted."""
     metadata = {"name": "c", "uid": "11111111-2222-3333-4444-555555555555"}
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
@@ -176,7 +178,7 @@ async def test_a_dry_run_patches_nothing(scratch: ScratchNamespace, client: Kube
     assert await scratch.get("configmaps", "c") == created
 
 
-async def test_a_patch_of_nothing_is_not_found(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_patching_a_missing_object_is_not_found(scratch: ScratchNamespace, client: KubeClient) -> None:
     error = await scratch.refused(404, client.patch("configmaps", "c", {"data": {}}, scratch.namespace))
     assert error.reason == "NotFound"
 

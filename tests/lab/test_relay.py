@@ -32,7 +32,7 @@ async def relayed(
         server.close()
 
 
-async def test_a_server_that_is_killed_is_not_silent() -> None:
+async def test_killed_server_closes_the_client_connection() -> None:
     async def killed(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readline()
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, AT_ONCE)
@@ -44,7 +44,7 @@ async def test_a_server_that_is_killed_is_not_silent() -> None:
             assert await asyncio.wait_for(reader.read(), WITHIN) == b""
 
 
-async def test_a_server_that_ends_well_has_said_all() -> None:
+async def test_all_data_arrives_if_the_server_closes_cleanly() -> None:
     async def answers(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(await reader.readline())
         writer.close()

@@ -43,7 +43,7 @@ async def test_objects_and_versions_outlive_the_api_server(
     assert int(changed["metadata"]["resourceVersion"]) > int(before["metadata"]["resourceVersion"])
 
 
-async def test_controllers_go_on_where_they_were(
+async def test_controllers_resume_after_a_restart(
     scratch: ScratchNamespace, client: KubeClient, control_plane: ControlPlane
 ) -> None:
     async with Kubelet(client, scratch.namespace):

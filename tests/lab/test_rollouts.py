@@ -53,7 +53,7 @@ async def evict_and_count(scratch: ScratchNamespace, client: KubeClient, kubelet
 
 
 def restarted(before: dict[str, Json], after: dict[str, Json]) -> set[str]:
-    """The pods that are gone, or that are others now."""
+    """Return the pods that were deleted or recreated."""
     return {name for name, pod in before.items() if name not in after or uid_of(after[name]) != uid_of(pod)}
 
 
@@ -170,7 +170,7 @@ class TestTheRunbookAsWritten:
         assert restarted(before, await scratch.settled()) == {f"etcd-{failed}"}
 
     @pytest.mark.parametrize("failed", some_of([0, 1], 1))
-    async def test_a_moment_of_readiness_costs_a_healthy_pod_for_good(
+    async def test_briefly_ready_pod_causes_the_permanent_loss_of_a_healthy_pod(
         self, scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, failed: int
     ) -> None:
         """How the runbook loses the quorum: the pod with the old flag is Ready until it finds itself removed."""
@@ -240,7 +240,7 @@ class TestTheSafeWay:
     async def test_where_no_pod_differs_the_strategy_comes_back_without_a_restart(
         self, scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, policy: str, strategy: Json
     ) -> None:
-        """The contract's order: flag back under OnDelete, our own restart, then the strategy."""
+        """The required order: restore the flag under OnDelete, restart the pod, then restore the strategy."""
         kinds = {"podManagementPolicy": policy, "updateStrategy": strategy}
         before = await set_with_failure(scratch, kubelet, 1, **kinds)
         await scratch.set_flag("existing", strategy={"type": "OnDelete"})
@@ -259,7 +259,7 @@ class TestTheSafeWay:
         await self.is_whole(scratch, strategy)
 
     @pytest.mark.parametrize("policy", POLICIES)
-    async def test_taken_back_before_the_removal_the_controller_replaces_a_broken_pod_under_parallel_only(
+    async def test_after_a_rollback_the_controller_replaces_a_broken_pod_only_under_parallel(
         self, scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, policy: str
     ) -> None:
         before = await set_with_failure(scratch, kubelet, 1, podManagementPolicy=policy)

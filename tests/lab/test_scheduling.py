@@ -77,14 +77,14 @@ async def test_a_cordoned_node_takes_no_pod_until_it_is_uncordoned(
 async def test_a_cordoned_node_takes_a_pod_that_tolerates_it(
     scratch: ScratchNamespace, client: KubeClient
 ) -> None:
-    """The utility Pod of the runbook does."""
+    """The utility Pod of the runbook tolerates the cordon."""
     node = await scratch.node()
     await client.patch("nodes", node, {"spec": {"unschedulable": True}})
     await scratch.pod(tolerations=[CORDONED], **scratch.on_own_nodes())
     assert await placed(scratch) == node
 
 
-async def test_a_cordon_adds_a_taint_and_an_uncordon_takes_it(
+async def test_cordon_adds_a_taint_and_uncordon_removes_it(
     scratch: ScratchNamespace, client: KubeClient
 ) -> None:
     node = await scratch.node()
@@ -135,7 +135,7 @@ async def test_a_taint_keeps_pods_away_that_do_not_tolerate_it(
     assert await placed(scratch, "b") == node
 
 
-async def test_members_that_must_be_apart_are(scratch: ScratchNamespace) -> None:
+async def test_anti_affinity_puts_members_on_different_nodes(scratch: ScratchNamespace) -> None:
     nodes = {await scratch.node(), await scratch.node()}
     for name in ("a", "b", "c"):
         await scratch.pod(name, labels={"app": "etcd"}, affinity=APART, **scratch.on_own_nodes())
@@ -144,7 +144,7 @@ async def test_members_that_must_be_apart_are(scratch: ScratchNamespace) -> None
     assert "2 node(s) didn't match pod anti-affinity rules" in await reason(scratch, "anti-affinity", "c")
 
 
-async def test_a_pod_goes_where_its_volume_is(scratch: ScratchNamespace) -> None:
+async def test_pod_is_scheduled_to_the_node_of_its_volume(scratch: ScratchNamespace) -> None:
     await scratch.node()
     home = await scratch.node()
     await scratch.volume("data", home)

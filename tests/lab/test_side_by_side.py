@@ -193,7 +193,9 @@ async def on_both(sides: list[Side], call: Callable[[Side], Awaitable[Any]]) -> 
 
 @pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])
 @pytest.mark.parametrize("seed", range(4))
-async def test_both_come_to_rest_alike(sides: list[Side], policy: str, seed: int) -> None:
+async def test_both_control_planes_settle_in_the_same_state(
+    sides: list[Side], policy: str, seed: int
+) -> None:
     """The seed names the walk, so that a failure can be repeated."""
     await on_both(sides, lambda side: side.begin(policy))
     taken: list[Any] = []

@@ -59,7 +59,7 @@ async def test_scaling_down_takes_the_highest_first_and_up_brings_it_back(
     await scratch.until_pods(lambda pods: len(pods) == 2)
 
 
-async def test_a_deleted_pod_comes_back_under_its_name_as_another(
+async def test_deleted_pod_is_recreated_with_the_same_name_and_a_new_uid(
     scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
 ) -> None:
     before = await scratch.running_set()
@@ -99,7 +99,7 @@ async def test_parallel_creates_behind_a_pod_that_is_not_ready(
     await scratch.until_replaced("etcd-2", before)
 
 
-async def test_the_status_counts(scratch: ScratchNamespace, kubelet: Kubelet) -> None:
+async def test_status_counts_the_replicas(scratch: ScratchNamespace, kubelet: Kubelet) -> None:
     await scratch.running_set()
     await kubelet.fail("etcd-2")
     sts = await scratch.until(lambda sts: sts["status"].get("readyReplicas") == 2, "statefulsets", "etcd")
@@ -126,7 +126,7 @@ async def test_equal_templates_share_a_revision(scratch: ScratchNamespace, clien
     assert sorted(found["revision"] for found in revisions) == [2, 3]
 
 
-async def test_labels_and_strategy_are_no_revision(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_labels_and_strategy_create_no_revision(scratch: ScratchNamespace, client: KubeClient) -> None:
     await scratch.stateful_set(replicas=0)
     await scratch.until(has_revisions, "statefulsets", "etcd")
     patch: Json = {"metadata": {"labels": {"a": "b"}}, "spec": {"updateStrategy": {"type": "OnDelete"}}}
@@ -167,7 +167,7 @@ async def test_no_pod_is_made_for_a_claim_that_is_being_deleted(
     assert uid_of(await scratch.get("persistentvolumeclaims", "data-etcd-0")) != uid_of(claim)
 
 
-async def test_pods_are_told_of_in_events(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_pod_changes_are_reported_as_events(scratch: ScratchNamespace, client: KubeClient) -> None:
     await scratch.stateful_set(replicas=1)
     await scratch.until_pods(lambda pods: "etcd-0" in pods)
     event = await scratch.until_event("SuccessfulCreate", "etcd")

@@ -11,7 +11,7 @@ from tests.support.lab.scratch_namespace import PATIENCE, ScratchNamespace
 Json = dict[str, Any]
 
 
-async def test_a_watch_begins_with_what_is_there(scratch: ScratchNamespace, client: KubeClient) -> None:
+async def test_watch_begins_with_the_existing_objects(scratch: ScratchNamespace, client: KubeClient) -> None:
     await scratch.create("secrets", {"metadata": {"name": "a"}})
     events = await collect(client, scratch, 1)
     assert events == [("ADDED", "a")]
@@ -28,7 +28,7 @@ async def test_a_watch_from_a_version_sees_every_change_since(
     assert events == [("ADDED", "a"), ("MODIFIED", "a"), ("DELETED", "a")]
 
 
-async def test_a_selector_makes_a_change_an_arrival_or_a_departure(
+async def test_selector_turns_a_change_into_an_added_or_deleted_event(
     scratch: ScratchNamespace, client: KubeClient
 ) -> None:
     version = await version_of_list(client, scratch)

@@ -1,4 +1,4 @@
-"""The writers' ledger: what counts as acknowledged, and how long nobody was."""
+"""The writers' ledger: which writes count as acknowledged, and the longest gap between acknowledgements."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ async def test_every_write_has_a_key_of_its_own_and_members_take_turns() -> None
     assert not workload.running
 
 
-async def test_a_write_that_was_never_sent_is_told_from_one_of_unknown_outcome() -> None:
+async def test_unsent_write_is_distinguished_from_one_of_unknown_outcome() -> None:
     """Only acknowledged writes may be held against an operation."""
     answers = {"kube-etcd-0": NotSent("x"), "kube-etcd-1": Unreachable("y"), "kube-etcd-2": None}
 
@@ -122,7 +122,7 @@ async def test_a_member_that_does_not_answer_is_left_out_until_it_serves() -> No
     assert report.not_acknowledged_by == {"kube-etcd-1": 1}
 
 
-async def test_where_nobody_answers_every_member_is_asked() -> None:
+async def test_every_member_is_tried_if_none_answers() -> None:
     """A quorum that comes back is to be seen at once."""
     etcd = gateway(lambda _: _away())
     etcd.recovers = False
@@ -141,8 +141,8 @@ async def _is(true: bool) -> bool:
     return true
 
 
-async def test_the_writers_go_on_while_the_lab_computes() -> None:
-    """What keeps the lab's own loop busy would else be told as a gap between etcd's acknowledgements."""
+async def test_writers_continue_while_the_lab_loop_is_busy() -> None:
+    """Otherwise a busy event loop in the lab would be reported as a gap between etcd's acknowledgements."""
     written = threading.Semaphore(0)
 
     def answer(_: str) -> int:

@@ -142,7 +142,7 @@ async def bootstrapped_its_own_cluster(product):
 
 
 async def forced_a_new_cluster(product):
-    """The member has removed the other two from its list and tells them so, whereupon they stop."""
+    """The member has removed the other two from its list; they stop when they learn of it."""
     async with started_once_with(product, "--force-new-cluster"):
         pass
     for other in OTHERS:

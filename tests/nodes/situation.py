@@ -1,4 +1,4 @@
-"""A situation as a row of a table, and how it is played: produce it, plan, replace unless refused, and judge."""
+"""A situation as a row of a table, and how it is run: produce it, plan, replace unless refused, and judge."""
 
 import asyncio
 import os

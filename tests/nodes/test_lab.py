@@ -80,7 +80,7 @@ async def test_a_chart_gets_its_image_a_volume_and_a_cluster_ip_and_can_be_damag
     await product.backend.until_waiting("CrashLoopBackOff", "store-0", "chart")
 
 
-async def test_pods_meet_a_memory_limit_and_an_unknown_registry(product):
+async def test_memory_limit_and_unknown_registry_affect_pods(product):
     await reset(product)
     await run_pod(product, "greedy", IMAGE, "tail", "/dev/zero", resources={"limits": {"memory": "32Mi"}})
     await run_pod(product, "unknown", "elsewhere.example/etcd:1", "etcd")

@@ -1,4 +1,4 @@
-"""What would keep the new member from starting is refused before the removal, and each way out is carried out."""
+"""Whatever would keep the new member from starting is refused before the removal, and each remedy works."""
 
 import json
 from collections.abc import Callable
@@ -169,7 +169,7 @@ class TestOneDamagedMember:
         await (obstacle.repair(product) if obstacle.repair else carry_out(product, check))
         await until_accepted(product)
 
-    async def test_a_full_quota_has_room_for_the_pod_that_takes_the_old_one_s_place(self, product):
+    async def test_full_quota_admits_the_pod_that_replaces_the_old_pod(self, product):
         count = len(await product.kube.list("pods", NAMESPACE))
         await product.backend.kubectl("create", "quota", "full", f"--hard=pods={count}")
         await refusal(product, "admission of the utility Pod", "exceeded quota: full")

@@ -1,4 +1,4 @@
-"""Plays every situation on one lab, and closes with a table of situation, verdict and the sentence said."""
+"""Runs every situation on one lab, and ends with a table of situation, verdict and the plan's first line."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def table(add_to_summary):
 
 
 @pytest.mark.parametrize("situation", [each.parameter() for each in SITUATIONS])
-async def test_situation(product, table, situation):
+async def test_situation_gets_the_expected_verdict(product, table, situation):
     table.append((situation.name, "error", "the test ended before the verdict"))
     await produce(product, situation)
     before = await product.lab.evidence()

@@ -1,4 +1,4 @@
-"""The ways out of the diagnosis are pasted as they are printed, and the member comes back with its data."""
+"""The remedies of the diagnosis are pasted as they are printed, and the member comes back with its data."""
 
 import pytest
 

@@ -1,7 +1,7 @@
-"""The stories that are left to play, and what those that were played did not come by.
+"""The queue of scenarios that are left to run, including the cells that finished scenarios missed.
 
-Many hands take from it. Nobody waits for the longest story of a round: what was missed is packed anew as soon as
-nothing else is left to begin.
+Many tasks take from it. None waits for the longest scenario of a round: missed cells are packed again as soon as
+nothing else is left to start.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PACKED = 2
 
 
 class Backlog:
-    """Every cell leaves it in a story, and comes back where that story was wrong or missed it."""
+    """Hands out cells in scenarios; a cell is queued again if its scenario failed or missed it."""
 
     def __init__(self, wanted: Iterable[Cell]) -> None:
         self._stories = _in_order(pack(wanted))
@@ -27,7 +27,7 @@ class Backlog:
         self._changed = asyncio.Condition()
 
     async def next(self) -> Story | None:
-        """The story to begin with; waits while what is played may come back, None once everything is settled."""
+        """Return the next scenario, or None if all cells are settled; wait while cells may be queued again."""
         async with self._changed:
             await self._changed.wait_for(lambda: self._stories or self._missed or not self._played)
             if not self._stories:
@@ -38,7 +38,7 @@ class Backlog:
             return self._stories.pop(0)
 
     async def done(self, *, missed: Sequence[Cell] = (), apart: Sequence[Cell] = ()) -> None:
-        """A story was played: what it did not come by, or every cell of one that was wrong, which goes on in halves."""
+        """Queue the cells that a finished scenario missed or, if it failed, all of its cells in two halves."""
         middle = len(apart) // 2
         halves = [story for half in (apart[:middle], apart[middle:]) for story in pack(half)]
         async with self._changed:
@@ -55,5 +55,5 @@ class Backlog:
 
 
 def _in_order(stories: Iterable[Story]) -> list[Story]:
-    """Those in which a worker is killed together, then the longest first."""
+    """Sort the scenarios: those that kill a worker together, then the longest first."""
     return sorted(stories, key=lambda story: (not story.kills, -len(story.cells)))

@@ -1,8 +1,8 @@
-"""The cells of the fault matrix: each activity, on the way that leads to it, times each fault.
+"""The cells of the fault matrix: each activity, on the path that reaches it, times each fault.
 
-Which activities there are, and what each one changes first, is taken from recorded runs: a new activity is covered
-by itself. Many cells can share one replacement, as long as it goes on after each: stories are packed of them. A story
-that fails is taken apart, and its cells are played alone, so that the one that is wrong has a name.
+The activities, and the first change of each, come from recorded runs, so a new activity is covered automatically.
+Many cells are packed into one scenario, as long as the replacement continues after each. A failed scenario is split
+until its cells run alone, which identifies the failing cell.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ READS = (("member", "list"), ("endpoint",), ("alarm", "list"), ("auth", "status"
 
 
 class Way(StrEnum):
-    """Where a replacement is led, so that it comes by an activity."""
+    """The path along which a replacement is steered so that it reaches an activity."""
 
     FORWARD = "forward"
     DEAD = "dead node"
@@ -87,7 +87,7 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True)
 class Row:
-    """An activity on a way, its place there, and what of it a fault can meet."""
+    """An activity on a path, its position there, and which of its requests a fault can hit."""
 
     way: Way
     activity: str
@@ -104,7 +104,7 @@ class Row:
     """The place of that activity on the way forward."""
 
     def is_effect(self, call: Call) -> bool:
-        """Whether a request is the one that a fault is for: the activity's first change, or its first look."""
+        """Whether the fault is meant for this request: the activity's first change, or its first read."""
         if call.activity != self.activity or not call.namespace:
             return False
         if self.effect is Effect.NOTHING:
@@ -129,43 +129,43 @@ class Cell:
 
     @property
     def may_end(self) -> bool:
-        """Whether the replacement may be over with it."""
+        """Whether this cell may end the replacement."""
         refused = self.fault is Fault.HTTP_409 and self.row.activity in TAKEN_FOR_ANOTHER
         return self.row.can_roll_back and (refused or self.fault in (Fault.CANCELLED, Fault.HTTP_403))
 
     @property
     def kind(self) -> str:
-        """What there is room for in a story."""
+        """The kind of the cell, for limiting how many of a kind a scenario has."""
         if self.may_end:
             return "end"
         return next((kind for kind, faults in KINDS.items() if self.fault in faults), "quick")
 
     @property
     def name(self) -> str:
-        """How it is called in reports."""
+        """The cell's name in reports."""
         return f"{self.row.way}/{self.row.activity} x {self.fault}"
 
 
 @dataclass(frozen=True)
 class Story:
-    """Cells that one replacement goes through, in the order in which it comes by."""
+    """Cells that one replacement goes through, in the order in which it reaches them."""
 
     way: Way
     cells: tuple[Cell, ...]
 
     @property
     def ways(self) -> frozenset[Way]:
-        """Everything that is done to lead it by its cells."""
+        """The paths along which the replacement is steered to reach its cells."""
         return frozenset({self.way, *(cell.row.way for cell in self.cells)})
 
     @property
     def kills(self) -> bool:
-        """Whether its worker is killed in it."""
+        """Whether this scenario kills its worker."""
         return any(cell.fault is Fault.KILLED for cell in self.cells)
 
     @property
     def name(self) -> str:
-        """Every cell of it."""
+        """The names of all cells of the scenario."""
         return "; ".join(cell.name for cell in self.cells)
 
 
@@ -173,7 +173,7 @@ def effect_of(call: Call) -> Effect:
     """What a request changes."""
     if call.is_exec:
         words = [word for word in command_of(call) if not word.startswith("-")]
-        if words[0] in ("cat", "sh"):  # the shell of a member's pod only asks
+        if words[0] in ("cat", "sh"):  # a shell command in a member's pod only reads
             return Effect.NOTHING
         reads = words[0] == "etcdctl" and any(tuple(words[1 : 1 + len(read)]) == read for read in READS)
         return Effect.NOTHING if reads else Effect.CHANGE
@@ -228,7 +228,7 @@ def _is_there(row: Row, fault: Fault) -> bool:
 
 
 def pack(wanted: Iterable[Cell]) -> list[Story]:
-    """Put cells together that one replacement can go through: what may end it comes last."""
+    """Pack cells into scenarios of one replacement each; a cell that may end the replacement comes last."""
     left = sorted(wanted, key=lambda cell: (cell.row.way, cell.row.place))
     stories = []
     while left:
@@ -241,7 +241,7 @@ def _story(left: Sequence[Cell]) -> Story:
     """Begin with what is hardest to place, then add what fits."""
     first = max(left, key=_hard_to_place)
     chosen, frequent = [first], Counter((cell.fault, cell.row.way) for cell in left)
-    # The most frequent fault first, so that the last stories are not all of one kind.
+    # The most frequent fault first, so that the last scenarios are not all of one kind.
     for cell in sorted(left, key=lambda cell: (-_rank(cell), -frequent[cell.fault, cell.row.way])):
         if _fits(cell, chosen):
             chosen.append(cell)
@@ -250,7 +250,7 @@ def _story(left: Sequence[Cell]) -> Story:
 
 
 def _rank(cell: Cell) -> int:
-    """The ways that lead off the forward one come after it."""
+    """Sort key: the paths that branch off the forward path come after it."""
     return int(cell.row.begin != "")
 
 
@@ -267,7 +267,7 @@ def _fits(cell: Cell, chosen: Sequence[Cell]) -> bool:
 
 
 def _on_one_way(row: Row, other: Cell) -> bool:
-    """Whether a replacement that is led by the one comes by the other."""
+    """Whether a replacement that is steered to the one cell also reaches the other."""
     ways = {row.way, other.row.way}
     if other.may_end:
         return ways <= set(ROADS) and row.place < other.row.place

@@ -1,8 +1,8 @@
-"""Plays a story: one replacement of one user cluster, with the faults of its cells, and the judge's word at its end.
+"""Runs a scenario: one replacement of one user cluster, with the faults of its cells, and the judge's verdict.
 
-Faults on the wire are rules of the proxy. A cancel, a termination and a reset come while a request of the activity
-is held, so that they meet it in the middle; the request is let go afterwards and acts late. Whatever ends a
-replacement, it is started again until it comes to an end of its own (`go_on`).
+Network faults are rules of the proxy. A cancel, a termination or a reset is sent while a request of the activity is
+held, so that it hits the activity in the middle; the request is released afterwards and takes effect late. Whatever
+ends a replacement, it is started again until it ends by itself (`go_on`).
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ REJOIN = {"limits": {"rejoin": "PT3S"}}
 
 @dataclass
 class Verdict:
-    """How a story ended."""
+    """How a scenario ended."""
 
     story: Story
     outcome: str = "did not end"
@@ -96,7 +96,7 @@ class Verdict:
 
 
 class Play:
-    """One story while it is played."""
+    """One running scenario."""
 
     def __init__(
         self,
@@ -129,7 +129,7 @@ class Play:
         self._restoring: WorkflowHandle[Any, Any]
 
     async def run(self, pod_management: str) -> Verdict:
-        """Play it, and judge."""
+        """Run the scenario and judge it."""
         alarm = Way.ALARMED in self._story.ways
         lost_disk = Way.LOST in self._story.ways
         dead = lost_disk or Way.DEAD in self._story.ways
@@ -153,7 +153,7 @@ class Play:
         return self.verdict
 
     async def _played(self) -> Outcome:
-        """How it ended; what is wrong is in the verdict."""
+        """Return how the replacement ended; problems go into the verdict."""
         if Way.HELD in self._story.ways:
             await self._cluster.keep_from_rejoining()
         self._before = await self._cluster.read_cluster_state()
@@ -174,7 +174,7 @@ class Play:
             await self._stop()
         self.verdict.outcome = outcome.value
         if (await self._cluster.read_cluster_state()).recorded == "":
-            # A run that gives up without a word leaves its record to the janitor, which the Schedule starts.
+            # A run that fails without an outcome leaves its record to the janitor, which the Schedule starts.
             await self._janitor()
             outcome = Outcome.INTERRUPTED
         self.verdict.wrong += await self._judged(outcome)
@@ -202,7 +202,7 @@ class Play:
     # The faults
 
     def _note(self) -> Rule:
-        """See every request."""
+        """Observe every request."""
 
         def matches(call: Call) -> bool:
             self.verdict.calls.append(call)
@@ -212,7 +212,7 @@ class Play:
         return Rule(matches, reset)
 
     def _led_astray(self) -> list[Rule]:
-        """What leads a replacement off the good way, and asks what to do where it holds."""
+        """Return the proxy rules that steer a replacement off the forward path, and that detect its holds."""
 
         async def asked(passage: Passage) -> web.StreamResponse:
             self._asked.set()
@@ -243,7 +243,7 @@ class Play:
         return [self._killed(cell)] if fault is Fault.KILLED else self._in_the_middle(cell)
 
     def _once_off(self, cell: Cell, matches: Callable[[Call], bool]) -> Callable[[Call], bool]:
-        """Match only where the replacement has left the forward way, if that is where the cell's way begins."""
+        """If the cell's path branches off the forward path, match only after the replacement has branched off."""
         return lambda call: (not cell.row.begin or cell.row.begin in self._seen_in) and matches(call)
 
     def _effect(self, cell: Cell) -> Callable[[Call], bool]:
@@ -259,7 +259,7 @@ class Play:
         return Rule(matches, reached, times)
 
     def _twin(self, cell: Cell) -> list[Rule]:
-        """The first attempt's request is on its way until the activity is over; then it acts."""
+        """Delay the first attempt's request until the activity has finished; then let it take effect."""
         held = self._hold()
 
         async def let_go(passage: Passage) -> web.StreamResponse:
@@ -269,7 +269,7 @@ class Play:
         return [self._rule(cell, self._effect(cell), held), Rule(self._later(cell), let_go)]
 
     def _killed(self, cell: Cell) -> Rule:
-        """Its worker is killed while the request is on its way, which acts all the same."""
+        """Kill the worker while the request is in flight; the request still takes effect."""
         mortal = self._mortal
         assert mortal is not None
 
@@ -325,7 +325,7 @@ class Play:
         return matches
 
     async def _cancel(self, cell: Cell, held: Held) -> bool:
-        """Not for a request of the janitor, or of a terminated run: then the cell is met in a story of its own."""
+        """Cancel the run; for a request of the janitor or a terminated run, the cell gets its own scenario."""
         handle = self._run_of(cell)
         if not await tasks_that_scheduled(handle, cell.row.activity):
             return False
@@ -342,7 +342,7 @@ class Play:
         return True
 
     async def _leave_it_to_the_janitor(self, cell: Cell, held: Held) -> bool:
-        """The janitor puts back, or to rest, what the end of the run has left; then somebody starts it again."""
+        """Let the janitor roll back or secure what the ended run has left; then start the replacement again."""
         await self._handle.terminate(cell.name)
         held.release()
         await self._janitor()
@@ -354,7 +354,7 @@ class Play:
         return True
 
     async def _janitor(self) -> None:
-        """Start it, and again where it was ended or could not judge, as its Schedule does."""
+        """Start the janitor, and again if it was terminated or reached no verdict, as its Schedule does."""
         said = "nothing"
         for _ in range(JANITORS):
             self._restoring = await start(
@@ -373,7 +373,7 @@ class Play:
         return self._restoring if cell.row.way is Way.INTERRUPTED else self._handle
 
     async def _reset(self, cell: Cell, held: Held | None = None) -> bool:
-        """Back to before the activity was scheduled; a run that resumed may have had nothing to do with it."""
+        """Reset the run to before the activity was scheduled; a resumed run may never have scheduled it."""
         handle = self._run_of(cell)
         points = await tasks_that_scheduled(handle, cell.row.activity)
         if not points:
@@ -404,7 +404,7 @@ class Play:
                 return outcome
 
     async def _answer_holds(self) -> None:
-        """Say `retry` where it holds, `abandon` where that was what the story led to."""
+        """Answer holds with `retry`, or with `abandon` if the scenario calls for it."""
         for number in range(1, 100):
             await self._asked.wait()
             self._asked.clear()
@@ -419,7 +419,7 @@ class Play:
                 await asyncio.sleep(POLL)
 
     async def _said(self, answers: list[tuple[str, Input]]) -> bool:
-        """Whether one was accepted: the run may not have asked yet, or ask for something else."""
+        """Whether an answer was accepted: the run may not have asked yet, or may ask something else."""
         for update, word in answers:
             with suppress(replacements.AnswerRejected, RPCError, TimeoutError):
                 await replacements.answer(self._handle, update, word, within=ANSWER_WITHIN)
@@ -427,7 +427,7 @@ class Play:
         return False
 
     async def _guarded(self) -> None:
-        """Leave a hold its time: an answer ends the guard, which a fault is meant for, or which is to be recorded."""
+        """Delay the answer to a hold: it ends the guard, which a fault must hit or the recording must include."""
         meant = [cell for cell in self._story.cells if cell.row.activity == "stand_guard"]
         seen = {"stand_guard"} if self._story == Story(Way.HELD, ()) else set()
         with suppress(TimeoutError):
@@ -446,7 +446,7 @@ class Play:
         self._product.proxy.rules.pop(self._namespace, None)
 
     def _progress(self) -> tuple[int, int]:
-        """It grows with each fault and each activity that is new to this story."""
+        """A measure of progress that grows with each fault, and each activity that is new to this scenario."""
         return len(self.verdict.reached), len(self._seen_in)
 
     def _state(self) -> str:
@@ -456,7 +456,7 @@ class Play:
         return f"last seen in {last}; not reached: {', '.join(missed) or 'none'}{said}"
 
     async def _judged(self, outcome: Outcome) -> list[str]:
-        """What is wrong once everything has come to rest."""
+        """Return the problems that the judge finds once the cluster has settled."""
         clock = asyncio.get_running_loop().time
         until = clock() + CALM_WITHIN
         while True:
@@ -487,7 +487,7 @@ class Play:
 
 
 async def _pending(handle: Handle) -> str:
-    """What Temporal has scheduled and not heard of: it tells a worker that hangs from a task that never came."""
+    """Return Temporal's pending tasks, which distinguish a hung worker from a task that was never delivered."""
     try:
         raw = (await handle.describe()).raw_description
     except RPCError as error:

@@ -38,28 +38,28 @@ class EtcdBackend(Protocol):
         """Start a member, by its flag and the names in `--initial-cluster`."""
 
     async def stop(self, name: str) -> None:
-        """Kill it."""
+        """Kill a member."""
 
     async def pause(self, name: str) -> None:
-        """Stop it with a signal."""
+        """Pause a member with a signal."""
 
     async def resume(self, name: str) -> None:
-        """Let it go on."""
+        """Resume a paused member."""
 
     async def wipe(self, name: str) -> None:
-        """Empty its directory."""
+        """Empty a member's data directory."""
 
     async def end_of(self, name: str) -> tuple[int, str]:
-        """Wait until it has ended by itself; its exit code and what it said."""
+        """Wait until a member exits by itself; return its exit code and output."""
 
     async def is_rejected(self, name: str) -> bool:
-        """Whether its peers have refused it by now: it has ended, or runs without ever being served."""
+        """Whether the peers have rejected a member: it has exited, or runs without ever being served."""
 
     async def ctl(self, name: str, *arguments: str) -> Answer:
         """Run etcdctl against this member."""
 
     def peer_url(self, name: str) -> str:
-        """Its peer URL."""
+        """Return a member's peer URL."""
 
     async def close(self) -> None:
         """End everything."""

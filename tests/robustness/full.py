@@ -1,10 +1,11 @@
-"""The full tier of the fault matrix: every cell with real etcd, and times as they are deployed.
+"""The full tier of the fault matrix: every cell with real etcd, and with the deployed timeouts.
 
-`python -m tests.robustness.full --shard 1/4 --resume FILE` plays the cells as the quick tier does, many to a
-replacement and replacements side by side; it writes each verdict to the file as a line of JSON, leaves out what is
-clean there already, and prints the table. With `--lab` each cell is played alone, one after the other, on a lab: with
-pods, networks and TLS of their own. A lab is used again as long as the judge finds nothing; an alarm and a dead node
-have no rows there.
+`python -m tests.robustness.full --shard 1/4 --resume FILE` runs the cells as the quick tier does, many in one
+replacement and replacements concurrently; it writes each verdict to the file as a line of JSON, skips the cells that
+are clean there already, and prints the table.
+
+With `--lab` each cell runs alone, one after the other, on a lab with its own pods, networks and TLS. A lab is reused
+as long as the judge finds nothing; an alarm and a dead node have no rows there.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ def shard(wanted: Sequence[Cell], part: str) -> list[Cell]:
 
 
 def spread(wanted: Iterable[Cell]) -> list[Cell]:
-    """One cell of every row first, each with another fault: what was played of a run cut short is no corner."""
+    """Put one cell of every row first, each with another fault, so that a partial run covers the table evenly."""
     rows: dict[Row, int] = {}
     faults = list(Fault)
     return sorted(
@@ -85,12 +86,12 @@ def known(file: Path | None) -> dict[Key, str]:
 
 
 def key_of(cell: Cell) -> Key:
-    """How a cell is known in a file."""
+    """The key of a cell in a results file."""
     return (cell.row.way, cell.row.activity, cell.fault)
 
 
 def table(rows: Iterable[Row], verdicts: dict[Key, str]) -> Iterator[str]:
-    """A line for each row: `+` clean, `!` wrong, `.` not played, nothing where there is no such cell."""
+    """A line for each row: `+` clean, `!` wrong, `.` not run, nothing where there is no such cell."""
     yield "".join(f"{number:>3}" for number in range(1, len(Fault) + 1))
     for row in rows:
         there = {cell.fault: verdicts.get(key_of(cell)) for cell in cells([row])}
@@ -113,7 +114,7 @@ class Tier:
         self.wrong: list[str] = []
 
     async def run(self) -> None:
-        """Play what is left; a lab that a cell has spoilt is replaced by a fresh one."""
+        """Run the remaining cells; a lab that a cell has broken is replaced by a fresh one."""
         if not self._options.lab:
             await self._side_by_side()
             return
@@ -129,7 +130,7 @@ class Tier:
                 self.wrong += result.apart
 
     async def _on_one_lab(self) -> bool:
-        """Whether there is more to play."""
+        """Run cells on one lab; return whether any are left."""
         lab = LabOptions(kubernetes=self._options.kubernetes, etcd=self._options.etcd)
         with tempfile.TemporaryDirectory(prefix="faults-") as name:
             directory = Path(name)
@@ -145,13 +146,13 @@ class Tier:
         return False
 
     def left(self) -> list[Cell]:
-        """The cells of the shard that were not played."""
+        """The cells of the shard that have not run."""
         mine = shard(spread(cells(self.rows)), self._options.shard)
         wanted = [cell for cell in mine if re.search(self._options.only, cell.name)]
         return [cell for cell in wanted if key_of(cell) not in self.verdicts]
 
     async def _play(self, matrix: Matrix, cell: Cell) -> bool:
-        """Whether the lab can be used again."""
+        """Run one cell; return whether the lab can be reused."""
         verdict = await matrix.play_story(Story(cell.row.way, (cell,)))
         said = "; ".join(verdict.wrong)
         if not said and cell not in verdict.reached:

@@ -134,7 +134,7 @@ class LabPool:
     async def failed_cluster(
         self, pod_management: str, *, alarm: bool = False, dead: bool = False, lost_disk: bool = False
     ) -> LabCluster:
-        """What the cell before has left is finished first; then the failed member fails, unless it does still."""
+        """Finish what the previous cell has left; then make the member fail, unless it still fails."""
         del pod_management, alarm, dead, lost_disk
         self._proxy.rules.clear()
         async with asyncio.timeout(WITHIN):
@@ -149,13 +149,13 @@ class LabPool:
         return LabCluster(self._lab, self._client, self._proxy)
 
     async def _finish(self) -> None:
-        """It may be refused at first: a member that was cut off needs a moment to come back."""
+        """Finish the replacement; it may be refused at first, while a member that was cut off comes back."""
         handle = await start(self._temporal, "ReplaceEtcdReplica", "replace-etcd", NAMESPACE, STEADY)
         with suppress(WorkflowFailureError):
             await handle.result()
 
     def give_back(self, cluster: FailedCluster, pod_management: str) -> None:
-        """There is but one."""
+        """Do nothing: there is only one user cluster."""
 
     async def retire(self, cluster: FailedCluster) -> None:
-        """There is no other: what it has left is finished before the next cell, or the lab is made anew."""
+        """Keep the only user cluster: its replacement is finished before the next cell, or the lab is recreated."""

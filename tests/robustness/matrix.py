@@ -1,4 +1,4 @@
-"""The whole table: record the ways, play the cells side by side in stories, and say which is wrong."""
+"""The whole fault matrix: record the paths, run the cells in concurrent scenarios, and report the failing cells."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ ENDS = {
 
 @dataclass
 class Result:
-    """What every cell came to: `clean`, or what is wrong."""
+    """The result of every cell: `clean`, or its problems."""
 
     verdicts: dict[Cell, str] = field(default_factory=dict)
     apart: list[str] = field(default_factory=list)
@@ -72,7 +72,7 @@ class Matrix:
         self._numbers = itertools.count()
 
     async def rows(self, ways: Sequence[Way] = tuple(Way)) -> list[Row]:
-        """The activities of each way, from a run of each without any fault."""
+        """Return the activities of each path, recorded from a run without faults."""
         runs = await asyncio.gather(*(self.play_story(Story(way, ()), POLICIES[0]) for way in ways))
         for run in runs:
             if run.wrong or run.outcome != ENDS[run.story.way]:
@@ -96,7 +96,7 @@ class Matrix:
         ]
 
     async def play(self, wanted: Sequence[Cell], report: Report = lambda *_: None) -> Result:
-        """Play every cell, as many stories side by side as there are hands."""
+        """Run every cell, in as many concurrent scenarios as allowed."""
         backlog = Backlog(wanted)
         await asyncio.gather(*(self._play_from(backlog, report) for _ in range(self._hands)))
         return self.result
@@ -111,7 +111,7 @@ class Matrix:
             await (backlog.done(apart=left) if verdict.wrong else backlog.done(missed=left))
 
     def _take(self, verdict: Verdict, report: Report) -> list[Cell]:
-        """Note what is settled; returns the cells that are to be played (again)."""
+        """Record the settled cells; return the cells that have to run (again)."""
         story = verdict.story
         self.result.hung += verdict.hung
         if len(story.cells) == 1:
@@ -135,7 +135,7 @@ class Matrix:
         report(cell, said)
 
     async def play_story(self, story: Story, policy: str | None = None) -> Verdict:
-        """Play one story to its verdict, under the one pod management policy or the other in turn."""
+        """Run one scenario to its verdict, alternating between the two pod management policies."""
         number = next(self._numbers)
         self.result.stories += 1
         policy = policy or POLICIES[number % len(POLICIES)]
@@ -153,7 +153,7 @@ class Matrix:
 
 
 async def _told(play: Play, policy: str) -> Verdict:
-    """Play it; one that broke must not end the others, and is told with the wrong ones."""
+    """Run a scenario; an exception is reported as its failure, and does not end the other scenarios."""
     try:
         return await play.run(policy)
     except Exception as error:

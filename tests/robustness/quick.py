@@ -1,7 +1,7 @@
-"""The quick tier of the fault matrix: every cell, against the model of etcd that passes the table of real etcd.
+"""The quick tier of the fault matrix: every cell, against the model of etcd that is checked against real etcd.
 
-`python -m tests.robustness.quick [REGEX]` plays the cells of these names, many in one replacement, and prints the
-table. The full tier plays the same cells with real etcd (tests/robustness/full.py).
+`python -m tests.robustness.quick [REGEX]` runs the cells with matching names, many in one replacement, and prints the
+table. The full tier runs the same cells with real etcd (tests/robustness/full.py).
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ def activities() -> set[str]:
 
 
 def report(cell: Cell, said: str) -> None:
-    """Say it as it comes."""
+    """Print each result as it arrives."""
     print(f"{cell.name}: {said}", flush=True)  # noqa: T201 - the runner's output
 
 
 async def play(
     chosen: Callable[[Cell], bool], ways: Sequence[Way] = tuple(Way)
 ) -> tuple[list[Row], list[Cell], Result]:
-    """Play the chosen cells of these ways."""
+    """Run the chosen cells of these paths."""
     with tempfile.TemporaryDirectory(prefix="faults-") as name:
         async with a_matrix(Path(name), ModelCluster, AT_ONCE, hurry=True) as matrix:
             rows = await matrix.rows(ways)

@@ -1,7 +1,7 @@
-"""Waits for something that may take long, and gives it up once it does not come on any more.
+"""Waits for something that may take long, and gives up only when it stops making progress.
 
-How long all of a story takes is the machine's affair: on one that was seven times slower than another, sound
-replacements met a limit on the whole of it, and were played again, which made the machine no faster.
+The duration of a scenario depends on the machine. With a limit on the total time, correct replacements would time out
+on a slow machine and run again, adding to its load.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ R = TypeVar("R")
 async def while_it_comes_on(
     work: Coroutine[Any, Any, R], progress: Callable[[], object], *, standstill: float
 ) -> R:
-    """Its result; `TimeoutError` where `progress` says the same twice, `standstill` seconds apart."""
+    """Return the result; raise `TimeoutError` if `progress` is unchanged after `standstill` seconds."""
     task = asyncio.create_task(work)
     try:
         known = progress()

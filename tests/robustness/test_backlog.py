@@ -1,4 +1,4 @@
-"""What was missed, or was wrong, comes again, and everybody who waits for it hears when nothing is left."""
+"""Missed and failed cells are queued again, and every waiting task learns when nothing is left."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ async def begun(backlog: Backlog) -> Story:
     return story
 
 
-async def test_what_is_settled_does_not_come_again() -> None:
+async def test_settled_cells_are_not_queued_again() -> None:
     backlog = Backlog(CELLS)
     assert list((await begun(backlog)).cells) == CELLS
     await backlog.done()
     assert await backlog.next() is None
 
 
-async def test_what_was_missed_comes_once_more_together_and_then_alone() -> None:
+async def test_missed_cells_are_retried_together_and_then_alone() -> None:
     backlog = Backlog(CELLS)
     await begun(backlog)
     await backlog.done(missed=CELLS[1:3])
@@ -41,7 +41,7 @@ async def test_what_was_missed_comes_once_more_together_and_then_alone() -> None
     assert await backlog.next() is None
 
 
-async def test_what_was_wrong_comes_in_halves_before_anything_else() -> None:
+async def test_failed_scenario_is_retried_first_in_halves() -> None:
     backlog = Backlog([*CELLS, *(cell(place, Fault.HTTP_409) for place in range(3))])
     wrong = await begun(backlog)
     assert list(wrong.cells) == CELLS
@@ -49,14 +49,14 @@ async def test_what_was_wrong_comes_in_halves_before_anything_else() -> None:
     assert [list((await begun(backlog)).cells) for _ in range(2)] == [CELLS[:2], CELLS[2:]]
 
 
-async def test_stories_in_which_a_worker_is_killed_come_first_and_then_the_longest() -> None:
+async def test_scenarios_that_kill_a_worker_come_first_then_the_longest() -> None:
     backlog = Backlog([*CELLS, cell(0, Fault.KILLED), cell(0, Fault.HTTP_409)])
     stories = [await begun(backlog) for _ in range(3)]
     assert [story.kills for story in stories] == [True, False, False]
     assert len(stories[1].cells) > len(stories[2].cells)
 
 
-async def test_who_waits_is_given_what_another_missed_or_told_that_nothing_is_left() -> None:
+async def test_waiting_task_gets_missed_cells_or_learns_that_none_are_left() -> None:
     backlog = Backlog(CELLS)
     await begun(backlog)
     waiting = [asyncio.create_task(backlog.next()) for _ in range(2)]

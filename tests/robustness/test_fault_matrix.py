@@ -1,4 +1,4 @@
-"""How the cells of the fault matrix are packed into stories: every cell in one, each story playable."""
+"""How the cells of the fault matrix are packed: every cell is in one scenario, and every scenario can run."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ ROWS = [row(place, way) for way in Way for place in range(10)]
 
 @cache
 def stories() -> list[Story]:
-    """To pack them takes a second."""
+    """The packed scenarios; packing takes a second."""
     return pack(cells(ROWS))
 
 
-def test_every_cell_is_in_one_story() -> None:
+def test_every_cell_is_in_one_scenario() -> None:
     wanted = cells(ROWS)
     packed = [cell for story in stories() for cell in story.cells]
     assert sorted(cell.name for cell in packed) == sorted(cell.name for cell in wanted)
 
 
-def test_a_story_is_one_way_through_different_activities_in_their_order() -> None:
+def test_scenario_follows_one_path_through_distinct_activities_in_order() -> None:
     for story in stories():
         assert any(story.ways <= together for together in TOGETHER), story.name
         assert len({cell.row.activity for cell in story.cells}) == len(story.cells), story.name
@@ -46,25 +46,25 @@ def test_a_story_is_one_way_through_different_activities_in_their_order() -> Non
         assert order == sorted(order), story.name
 
 
-def test_a_story_that_turns_off_comes_by_what_is_before_its_turn() -> None:
+def test_branching_scenario_reaches_only_forward_cells_before_its_branch() -> None:
     for story in stories():
         turns = [TURNS[way] for way in story.ways if way in TURNS]
         forward = [cell.row.place for cell in story.cells if cell.row.way is Way.FORWARD]
         assert all(place < turn for place in forward for turn in turns), story.name
 
 
-def test_what_may_end_a_replacement_comes_last_in_its_story() -> None:
+def test_cell_that_may_end_the_replacement_is_last_in_its_scenario() -> None:
     for story in stories():
         *others, _ = story.cells
         assert not any(cell.may_end for cell in others), story.name
 
 
-def test_a_worker_is_killed_in_stories_of_their_own() -> None:
+def test_worker_kills_get_scenarios_of_their_own() -> None:
     for story in stories():
         assert len({cell.fault is Fault.KILLED for cell in story.cells}) == 1, story.name
 
 
-def test_nothing_is_dropped_without_an_exec_and_nothing_comes_after_the_last() -> None:
+def test_no_cell_drops_a_missing_exec_or_follows_the_last_activity() -> None:
     wanted = cells(ROWS)
     assert Cell(row(2), Fault.DROPPED) not in wanted
     assert Cell(row(3), Fault.DROPPED) in wanted

@@ -1,4 +1,4 @@
-"""The judge itself: it lets every good story pass, and finds the one thing that is wrong in each bad one."""
+"""The judge passes every good scenario, and finds the one problem in each bad scenario."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ GOOD = {
 
 
 def ends(story: ObservedScenario, **changes: object) -> ObservedScenario:
-    """The story with another end."""
+    """The scenario with another ending."""
     return replace(story, after=replace(story.after, **changes))  # type: ignore[arg-type]
 
 
@@ -188,18 +188,18 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_a_good_story_passes(name: str) -> None:
+def test_good_scenario_passes(name: str) -> None:
     assert judge(GOOD[name]) == []
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_what_is_wrong_in_a_bad_story_is_named(name: str) -> None:
+def test_problem_of_a_bad_scenario_is_reported(name: str) -> None:
     story, expected = BAD[name]
     found = judge(story)
     assert any(expected in wrong for wrong in found), found
 
 
-def test_a_bad_story_names_nothing_else() -> None:
+def test_bad_scenario_reports_no_other_problem() -> None:
     story, expected = BAD["a lost write"]
     (found,) = judge(story)
     assert expected in found

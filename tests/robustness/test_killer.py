@@ -1,4 +1,4 @@
-"""What is killed, or fails, comes back; what ends well does not."""
+"""A process that is killed or fails is restarted; a process that succeeds is not."""
 
 from __future__ import annotations
 
@@ -39,19 +39,19 @@ POLL = 0.01
 
 
 def program(directory: Path, *arguments: str) -> Component:
-    """A process that says the pid of each child, and runs it for good, or until it ends with its code."""
+    """A process that prints the pid of each child, and runs the child forever or until it exits with its code."""
     argv = [sys.executable, "-c", PROGRAM, *arguments]
     return Component("mortal", argv, directory=directory, environment={"PYTHONPATH": str(ROOT)})
 
 
 async def born(process: Component, number: int) -> list[str]:
-    """The pids of its first so many children."""
+    """Return the pids of the program's first children."""
     while len(pids := process.last_words().splitlines()) < number:  # noqa: ASYNC110 - it can only write
         await asyncio.sleep(POLL)
     return pids
 
 
-async def test_what_is_killed_is_dead_and_another_one_takes_its_place(tmp_path: Path) -> None:
+async def test_killed_process_is_replaced(tmp_path: Path) -> None:
     process = program(tmp_path)
     mortal = Mortal(process)
     await process.start()
@@ -68,7 +68,7 @@ async def test_what_is_killed_is_dead_and_another_one_takes_its_place(tmp_path: 
     assert mortal.kills == 1
 
 
-async def test_what_is_paused_or_kept_away_comes_back_when_it_may(tmp_path: Path) -> None:
+async def test_paused_or_stopped_process_runs_again_when_allowed(tmp_path: Path) -> None:
     process = program(tmp_path)
     mortal = Mortal(process)
     await process.start()
@@ -95,7 +95,7 @@ async def until(holds: Callable[[], bool]) -> None:
             await asyncio.sleep(POLL)
 
 
-async def test_what_fails_is_started_again_and_what_ends_well_is_not(tmp_path: Path) -> None:
+async def test_failed_process_is_restarted_and_successful_process_is_not(tmp_path: Path) -> None:
     process = program(tmp_path, "2", "1", "0")
     await process.start()
     await process.wait()

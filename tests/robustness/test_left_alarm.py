@@ -1,4 +1,4 @@
-"""An alarm that a run has left behind: no cell of the table, since two ways meet in it."""
+"""An alarm that a run has left behind; this is not a cell of the matrix, since it combines two paths."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What etcd does in and out of order: each row is asked of real etcd and of the model that plays it elsewhere.
+"""How etcd answers membership changes in and out of order: each row runs against real etcd and against the model.
 
-The model is worth something only as long as both give the same answers here.
+The model is useful only as long as both give the same answers here.
 """
 
 from __future__ import annotations
@@ -317,7 +317,7 @@ async def adding_is_refused_until_every_peer_has_been_connected_for_a_while(etcd
     addition = ("member", "add", FAILED, f"--peer-urls={etcd.peer_url(FAILED)}")
 
     async def too_early() -> bool:
-        """A slow machine may take the five seconds to ask: then once more."""
+        """A slow machine may need more than the five seconds to send the command; then the row is repeated."""
         await etcd.stop(LAST)
         await etcd.start(LAST, "new")
         await led(etcd, FIRST, LAST)
@@ -384,7 +384,7 @@ async def a_removal_without_a_quorum_is_applied_when_the_quorum_is_back(etcd: Et
     old = await fail(etcd)
 
     async def was_taken() -> bool:
-        """A leader steps down soon after it has lost its quorum, and one that has by then leaves the removal out."""
+        """Whether the removal was applied; a leader that has stepped down after losing its quorum drops it."""
         leader = await led(etcd, FIRST, LAST)
         other = LAST if leader == FIRST else FIRST
         await etcd.pause(other)
@@ -495,7 +495,7 @@ async def test_the_model_gives_the_answer_of_the_table(asked: str) -> None:
 
 @pytest.mark.needs("minutes")
 async def test_real_etcd_gives_the_answers_of_the_table(tmp_path: Path) -> None:
-    """Side by side, since most of each row's time is etcd's own patience."""
+    """The rows run concurrently, since each spends most of its time in etcd's own timeouts."""
     at_once = asyncio.Semaphore(AT_ONCE)
 
     async def ask(name: str) -> str:

@@ -93,7 +93,7 @@ async def test_without_a_rule_everything_passes(proxy: Proxy, scratch: ScratchNa
 @pytest.mark.parametrize(
     ("status", "error"), [(500, ClusterError), (409, Conflict), (403, Forbidden), (429, ClusterError)]
 )
-async def test_an_answer_is_given_in_the_api_servers_place(
+async def test_proxy_answers_instead_of_the_api_server(
     proxy: Proxy, scratch: ScratchNamespace, status: int, error: type[ClusterError]
 ) -> None:
     met = rule(proxy, scratch, answers(status))
@@ -114,7 +114,7 @@ async def test_a_busy_server_says_when_to_ask_again(proxy: Proxy, scratch: Scrat
     assert await created(scratch)
 
 
-async def test_a_reset_leaves_nothing(proxy: Proxy, scratch: ScratchNamespace) -> None:
+async def test_reset_request_has_no_effect(proxy: Proxy, scratch: ScratchNamespace) -> None:
     rule(proxy, scratch, reset)
     async with through(proxy) as cluster:
         with pytest.raises(Unreachable):
@@ -130,7 +130,7 @@ async def test_a_lost_answer_leaves_its_effect(proxy: Proxy, scratch: ScratchNam
     assert await created(scratch)
 
 
-async def test_a_held_request_acts_when_it_is_let_go_and_nobody_waits_any_more(
+async def test_held_request_takes_effect_on_release_after_its_client_has_gone(
     proxy: Proxy, scratch: ScratchNamespace
 ) -> None:
     held = Held()
@@ -183,7 +183,7 @@ async def pod(scratch: ScratchNamespace, pki: AdminPki) -> AsyncIterator[str]:
         yield "p"
 
 
-async def test_a_command_runs_through_it(proxy: Proxy, scratch: ScratchNamespace, pod: str) -> None:
+async def test_exec_passes_through_the_proxy(proxy: Proxy, scratch: ScratchNamespace, pod: str) -> None:
     async with through(proxy) as cluster:
         command = ["sh", "-c", "echo a b; echo c >&2; exit 3"]
         answer = await cluster.execute(scratch.namespace, pod, "main", command, seconds=WITHIN)

@@ -1,9 +1,9 @@
 """The quick tier of the fault matrix, against the model of etcd; one test for each activity.
 
-`make test` plays the hardest fault, a change whose answer is lost, for a few activities; and, without any fault, a
-replacement, a roll-back and a new member that never joins. CI plays all cells but those that take a whole replacement
-each and meet a step that changes nothing; `make test-full` plays every one.
-They are all played at once, many to a replacement (tests/robustness/matrix.py); each test reads its own off the table.
+`make test` runs the hardest fault, a change whose response is lost, for a few activities; and, without any fault, a
+replacement, a rollback and a new member that never joins. CI runs all cells except those that take a whole
+replacement each and hit a step that changes nothing; `make test-full` runs every cell. All cells run at once, many in
+one replacement (tests/robustness/matrix.py); each test reads its own results from the table.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ IN_EVERY_RUN = {
 WAYS_IN_EVERY_RUN = (Way.FORWARD, Way.BACK, Way.HELD)
 TAKES_A_REPLACEMENT = ("end", "cancel")
 Played = tuple[list[Cell], dict[Cell, str]]
-pytestmark = pytest.mark.timeout(4500)  # the first of them plays all cells: half an hour on a starved machine
+pytestmark = pytest.mark.timeout(4500)  # the first test runs all cells: half an hour on a starved machine
 
 
 def is_played(cell: Cell) -> bool:
-    """Whether there is time for it."""
+    """Whether the current test tier includes the cell."""
     if NEEDS["time"].present():
         return True
     if NEEDS["minutes"].present():
@@ -43,7 +43,7 @@ def is_played(cell: Cell) -> bool:
 
 @pytest.fixture(scope="module")
 def played(add_to_summary: Callable[[str], None]) -> Played:
-    """The cells, and what each came to."""
+    """The cells and their results."""
     ways = tuple(Way) if NEEDS["minutes"].present() else WAYS_IN_EVERY_RUN
     _, wanted, result = asyncio.run(quick.play(is_played, ways))
     assert not result.apart, "wrong as a whole, clean in parts: " + "\n".join(result.apart)

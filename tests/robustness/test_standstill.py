@@ -1,4 +1,4 @@
-"""A story may take as long as the machine needs, if only it comes on."""
+"""A scenario may take as long as the machine needs, provided that it makes progress."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.robustness.standstill import while_it_comes_on
 BRIEF = 0.001
 
 
-async def test_what_comes_on_may_take_many_times_the_limit() -> None:
+async def test_progressing_task_may_exceed_the_limit() -> None:
     looks, enough = itertools.count(), asyncio.Event()
 
     def progress() -> int:
@@ -24,13 +24,13 @@ async def test_what_comes_on_may_take_many_times_the_limit() -> None:
     assert await while_it_comes_on(enough.wait(), progress, standstill=BRIEF)
 
 
-async def test_what_stands_still_is_given_up_and_ended() -> None:
+async def test_stalled_task_times_out_and_is_cancelled() -> None:
     with pytest.raises(TimeoutError):
         await while_it_comes_on(asyncio.Event().wait(), lambda: "the same", standstill=BRIEF)
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_what_it_fails_with_is_heard() -> None:
+async def test_error_of_the_task_is_propagated() -> None:
     async def fail() -> None:
         raise ValueError("broken")
 

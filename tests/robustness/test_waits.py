@@ -1,6 +1,6 @@
-"""What waits for others keeps no other step out: a dead node breaks members of many user clusters, which take turns.
+"""A waiting step blocks no other step: a dead node breaks members of many user clusters, which take turns.
 
-The worker does one step at a time here, so that a single one that waited in its place would end all others.
+The worker has one activity slot here, so a single step that waited in that slot would block all others.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ POLL = 0.05
 
 
 @pytest.mark.needs("minutes")
-async def test_a_replacement_that_waits_for_its_node_keeps_no_other_from_its_steps(tmp_path: Path) -> None:
+async def test_replacement_waiting_for_its_node_does_not_block_other_replacements(tmp_path: Path) -> None:
     async with product_on_model(tmp_path, ModelCluster) as product:
         one_at_a_time = matrix_worker(
             tmp_path, QUEUE, product.proxy, product.temporal, hurry=True, max_concurrent_activities=1
