@@ -147,7 +147,7 @@ class Cell:
 
 
 @dataclass(frozen=True)
-class Story:
+class Scenario:
     """Cells that one replacement goes through, in the order in which it reaches them."""
 
     way: Way
@@ -227,17 +227,17 @@ def _is_there(row: Row, fault: Fault) -> bool:
     )  # there, the janitor is the one that ends
 
 
-def pack(wanted: Iterable[Cell]) -> list[Story]:
+def pack(wanted: Iterable[Cell]) -> list[Scenario]:
     """Pack cells into scenarios of one replacement each; a cell that may end the replacement comes last."""
     left = sorted(wanted, key=lambda cell: (cell.row.way, cell.row.place))
-    stories = []
+    scenarios = []
     while left:
-        stories.append(_story(left))
-        left = [cell for cell in left if cell not in stories[-1].cells]
-    return stories
+        scenarios.append(_scenario(left))
+        left = [cell for cell in left if cell not in scenarios[-1].cells]
+    return scenarios
 
 
-def _story(left: Sequence[Cell]) -> Story:
+def _scenario(left: Sequence[Cell]) -> Scenario:
     """Begin with what is hardest to place, then add what fits."""
     first = max(left, key=_hard_to_place)
     chosen, frequent = [first], Counter((cell.fault, cell.row.way) for cell in left)
@@ -246,7 +246,7 @@ def _story(left: Sequence[Cell]) -> Story:
         if _fits(cell, chosen):
             chosen.append(cell)
     way = max((cell.row.way for cell in chosen), key=list(Way).index)
-    return Story(way, tuple(sorted(chosen, key=lambda cell: (_rank(cell), cell.row.place))))
+    return Scenario(way, tuple(sorted(chosen, key=lambda cell: (_rank(cell), cell.row.place))))
 
 
 def _rank(cell: Cell) -> int:

@@ -26,7 +26,7 @@ from replace_etcd.models.janitor import WORKFLOW_TYPE, RestoreResult
 from replace_etcd.models.request import Choice, Resolution, SignedReason
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal import replacements
-from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Effect, Fault, Row, Story, Way
+from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Effect, Fault, Row, Scenario, Way
 from tests.robustness.hung_worker import restart_hung_worker
 from tests.robustness.standstill import while_it_comes_on
 from tests.support.backends import Backend
@@ -82,10 +82,10 @@ REJOIN = {"limits": {"rejoin": "PT3S"}}
 
 
 @dataclass
-class Verdict:
+class CellResult:
     """How a scenario ended."""
 
-    story: Story
+    scenario: Scenario
     outcome: str = "did not end"
     reason: str = ""
     wrong: list[str] = field(default_factory=list)
@@ -95,21 +95,21 @@ class Verdict:
     calls: list[Call] = field(default_factory=list)
 
 
-class Play:
+class ScenarioRun:
     """One running scenario."""
 
     def __init__(
         self,
         product: ProductHarness[Backend],
         pool: ClusterPool,
-        story: Story,
+        scenario: Scenario,
         queue: str,
         mortal: Mortal | None = None,
     ) -> None:
-        self.verdict = Verdict(story)
+        self.verdict = CellResult(scenario)
         self._product = product
         self._pool = pool
-        self._story = story
+        self._scenario = scenario
         self._namespace = ""
         self._queue = queue
         self._mortal = mortal
@@ -128,11 +128,11 @@ class Play:
         self._seen_in: set[str] = set()
         self._restoring: WorkflowHandle[Any, Any]
 
-    async def run(self, pod_management: str) -> Verdict:
+    async def run(self, pod_management: str) -> CellResult:
         """Run the scenario and judge it."""
-        alarm = Way.ALARMED in self._story.ways
-        lost_disk = Way.LOST in self._story.ways
-        dead = lost_disk or Way.DEAD in self._story.ways
+        alarm = Way.ALARMED in self._scenario.ways
+        lost_disk = Way.LOST in self._scenario.ways
+        dead = lost_disk or Way.DEAD in self._scenario.ways
         self._cluster = await self._pool.failed_cluster(
             pod_management, alarm=alarm, dead=dead, lost_disk=lost_disk
         )
@@ -154,7 +154,7 @@ class Play:
 
     async def _played(self) -> Outcome:
         """Return how the replacement ended; problems go into the verdict."""
-        if Way.HELD in self._story.ways:
+        if Way.HELD in self._scenario.ways:
             await self._cluster.keep_from_rejoining()
         self._before = await self._cluster.read_cluster_state()
         self._product.proxy.rules[self._namespace] = [self._note(), *self._rules(), *self._led_astray()]
@@ -178,7 +178,7 @@ class Play:
             await self._janitor()
             outcome = Outcome.INTERRUPTED
         self.verdict.wrong += await self._judged(outcome)
-        if outcome is Outcome.LEFT_INCOMPLETE and Way.HELD not in self._story.ways:
+        if outcome is Outcome.LEFT_INCOMPLETE and Way.HELD not in self._scenario.ways:
             self.verdict.wrong.append("it was given up")
         if not await self._takes_writes():
             self.verdict.wrong.append("a write is refused")
@@ -187,13 +187,13 @@ class Play:
 
     async def _takes_writes(self) -> bool:
         """Nobody can write under an alarm whose member stays."""
-        stays = Way.ALARMED in self._story.ways and not self._cluster.removed
+        stays = Way.ALARMED in self._scenario.ways and not self._cluster.removed
         return stays or await self._cluster.takes_writes()
 
     async def go_on(self) -> Handle:
         """Start the replacement, or start it again after it was ended from outside: it resumes."""
-        fields: dict[str, Any] = REJOIN if Way.HELD in self._story.ways else {}
-        if Way.LOST in self._story.ways:
+        fields: dict[str, Any] = REJOIN if Way.HELD in self._scenario.ways else {}
+        if Way.LOST in self._scenario.ways:
             fields = {"new_volume": True}
         return await start(
             self._product.client, "ReplaceEtcdReplica", "replace-etcd", self._namespace, self._queue, **fields
@@ -219,16 +219,16 @@ class Play:
             return await passage.through()
 
         rules = [Rule(on("note_hold"), asked, times=None)]
-        if Way.INTERRUPTED in self._story.ways:
+        if Way.INTERRUPTED in self._scenario.ways:
             rules += self._in_the_middle(INTERRUPTION)
-        if Way.RESET in self._story.ways:
+        if Way.RESET in self._scenario.ways:
             rules += self._in_the_middle(FORGETTING)
-        if self._story.ways & {Way.BACK, Way.RESET}:
+        if self._scenario.ways & {Way.BACK, Way.RESET}:
             rules.append(Rule(on("remove_member", path="/configmaps"), answers(403), times=None))
         return rules
 
     def _rules(self) -> list[Rule]:
-        return [rule for cell in self._story.cells for rule in self._rules_of(cell)]
+        return [rule for cell in self._scenario.cells for rule in self._rules_of(cell)]
 
     def _rules_of(self, cell: Cell) -> list[Rule]:
         row, fault = cell.row, cell.fault
@@ -409,9 +409,9 @@ class Play:
             await self._asked.wait()
             self._asked.clear()
             await self._guarded()
-            give_up = Way.HELD in self._story.ways or number > RETRIES
+            give_up = Way.HELD in self._scenario.ways or number > RETRIES
             answers: list[tuple[str, Input]] = []
-            if self._story.ways & {Way.DEAD, Way.LOST}:
+            if self._scenario.ways & {Way.DEAD, Way.LOST}:
                 answers.append(("confirm_node_down", SignedReason(by=SPEAKER, reason="it is off")))
             choice = Choice.ABANDON if give_up else Choice.RETRY
             answers.append(("resolve", Resolution(choice=choice, by=SPEAKER)))
@@ -428,8 +428,8 @@ class Play:
 
     async def _guarded(self) -> None:
         """Delay the answer to a hold: it ends the guard, which a fault must hit or the recording must include."""
-        meant = [cell for cell in self._story.cells if cell.row.activity == "stand_guard"]
-        seen = {"stand_guard"} if self._story == Story(Way.HELD, ()) else set()
+        meant = [cell for cell in self._scenario.cells if cell.row.activity == "stand_guard"]
+        seen = {"stand_guard"} if self._scenario == Scenario(Way.HELD, ()) else set()
         with suppress(TimeoutError):
             async with asyncio.timeout(GUARDED_FOR):
                 while not (  # noqa: ASYNC110 - nothing announces it
@@ -451,7 +451,7 @@ class Play:
 
     def _state(self) -> str:
         last = self.verdict.calls[-1].activity if self.verdict.calls else "nothing"
-        missed = [cell.name for cell in self._story.cells if cell not in self.verdict.reached]
+        missed = [cell.name for cell in self._scenario.cells if cell not in self.verdict.reached]
         said = f"; its worker said last: {self._mortal.last_words()}" if self._mortal is not None else ""
         return f"last seen in {last}; not reached: {', '.join(missed) or 'none'}{said}"
 

@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 
 from lab.options import LabOptions
-from tests.robustness.cells import Cell, Fault, Row, Story, Way, as_json, cells
+from tests.robustness.cells import Cell, Fault, Row, Scenario, Way, as_json, cells
 from tests.robustness.lab_pool import LabPool
 from tests.robustness.matrix import CLEAN, Matrix, a_matrix, workers
 from tests.support.backends.lab import proxied_lab_backend
@@ -153,7 +153,7 @@ class Tier:
 
     async def _play(self, matrix: Matrix, cell: Cell) -> bool:
         """Run one cell; return whether the lab can be reused."""
-        verdict = await matrix.play_story(Story(cell.row.way, (cell,)))
+        verdict = await matrix.run_scenario(Scenario(cell.row.way, (cell,)))
         said = "; ".join(verdict.wrong)
         if not said and cell not in verdict.reached:
             said = "the replacement never came by"

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from lab.processes import Component
 from tests.robustness.backlog import Backlog
-from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Row, Story, Way, rows
-from tests.robustness.director import Play, Verdict
+from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Row, Scenario, Way, rows
+from tests.robustness.director import CellResult, ScenarioRun
 from tests.support.backends import Backend
 from tests.support.faults.cluster_pool import ClusterPool
 from tests.support.faults.killer import Mortal
@@ -49,7 +49,7 @@ class Result:
     """Stories that were wrong as a whole, and were taken apart."""
     hung: list[str] = field(default_factory=list)
     """Where workers hung, which were restarted."""
-    stories: int = 0
+    scenarios: int = 0
     kills: int = 0
 
     @property
@@ -73,13 +73,15 @@ class Matrix:
 
     async def rows(self, ways: Sequence[Way] = tuple(Way)) -> list[Row]:
         """Return the activities of each path, recorded from a run without faults."""
-        runs = await asyncio.gather(*(self.play_story(Story(way, ()), POLICIES[0]) for way in ways))
+        runs = await asyncio.gather(*(self.run_scenario(Scenario(way, ()), POLICIES[0]) for way in ways))
         for run in runs:
-            if run.wrong or run.outcome != ENDS[run.story.way]:
+            if run.wrong or run.outcome != ENDS[run.scenario.way]:
                 raise AssertionError(
-                    f"{run.story.way} without any fault: {run.outcome}: {run.reason} {run.wrong}"
+                    f"{run.scenario.way} without any fault: {run.outcome}: {run.reason} {run.wrong}"
                 )
-        calls: dict[Way, list[Call]] = {way: [] for way in Way} | {run.story.way: run.calls for run in runs}
+        calls: dict[Way, list[Call]] = {way: [] for way in Way} | {
+            run.scenario.way: run.calls for run in runs
+        }
         forward = rows(Way.FORWARD, calls[Way.FORWARD])
         back = rows(Way.BACK, calls[Way.BACK], POINT_OF_NO_RETURN)
         held = rows(Way.HELD, calls[Way.HELD], "promote_member")
@@ -102,20 +104,20 @@ class Matrix:
         return self.result
 
     async def _play_from(self, backlog: Backlog, report: Report) -> None:
-        while (story := await backlog.next()) is not None:
-            verdict = await self.play_story(story)
-            if len(story.cells) == 1 and not verdict.wrong and not verdict.reached:
+        while (scenario := await backlog.next()) is not None:
+            verdict = await self.run_scenario(scenario)
+            if len(scenario.cells) == 1 and not verdict.wrong and not verdict.reached:
                 # Under `Parallel` the controller itself does some of what a step does under `OrderedReady`.
-                verdict = await self.play_story(story, POLICIES[0])
+                verdict = await self.run_scenario(scenario, POLICIES[0])
             left = self._take(verdict, report)
             await (backlog.done(apart=left) if verdict.wrong else backlog.done(missed=left))
 
-    def _take(self, verdict: Verdict, report: Report) -> list[Cell]:
+    def _take(self, verdict: CellResult, report: Report) -> list[Cell]:
         """Record the settled cells; return the cells that have to run (again)."""
-        story = verdict.story
+        scenario = verdict.scenario
         self.result.hung += verdict.hung
-        if len(story.cells) == 1:
-            (cell,) = story.cells
+        if len(scenario.cells) == 1:
+            (cell,) = scenario.cells
             said = "; ".join(verdict.wrong)
             if not said and cell not in verdict.reached:
                 said = "the replacement never came by"
@@ -123,36 +125,36 @@ class Matrix:
             return []
         if verdict.wrong:
             said = f"{verdict.outcome} ({verdict.reason}): {'; '.join(verdict.wrong)}"
-            self.result.apart.append(f"{story.name}: {said}")
-            return list(story.cells)
-        for cell in story.cells:
+            self.result.apart.append(f"{scenario.name}: {said}")
+            return list(scenario.cells)
+        for cell in scenario.cells:
             if cell in verdict.reached:
                 self._settle(cell, CLEAN, report)
-        return [cell for cell in story.cells if cell not in verdict.reached]
+        return [cell for cell in scenario.cells if cell not in verdict.reached]
 
     def _settle(self, cell: Cell, said: str, report: Report) -> None:
         self.result.verdicts[cell] = said
         report(cell, said)
 
-    async def play_story(self, story: Story, policy: str | None = None) -> Verdict:
+    async def run_scenario(self, scenario: Scenario, policy: str | None = None) -> CellResult:
         """Run one scenario to its verdict, alternating between the two pod management policies."""
         number = next(self._numbers)
-        self.result.stories += 1
+        self.result.scenarios += 1
         policy = policy or POLICIES[number % len(POLICIES)]
-        if not story.kills:
-            return await _told(Play(self._product, self._pool, story, STEADY), policy)
+        if not scenario.kills:
+            return await _told(ScenarioRun(self._product, self._pool, scenario, STEADY), policy)
         queue = f"killed-{number}"
         own = self._hire(queue)
         await own.start()
         mortal = Mortal(own)
         try:
-            return await _told(Play(self._product, self._pool, story, queue, mortal), policy)
+            return await _told(ScenarioRun(self._product, self._pool, scenario, queue, mortal), policy)
         finally:
             await own.kill()
             self.result.kills += mortal.kills
 
 
-async def _told(play: Play, policy: str) -> Verdict:
+async def _told(play: ScenarioRun, policy: str) -> CellResult:
     """Run a scenario; an exception is reported as its failure, and does not end the other scenarios."""
     try:
         return await play.run(policy)

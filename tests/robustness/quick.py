@@ -60,7 +60,9 @@ def main() -> int:
     rows, wanted, result = asyncio.run(play(lambda cell: bool(name.search(cell.name))))
     verdicts = {key_of(cell): said for cell, said in result.verdicts.items()}
     missing = activities() - set(ELSEWHERE) - {row.activity for row in rows}
-    summary = f"{len(wanted)} cells in {result.stories} replacements, the worker killed {result.kills} times"
+    summary = (
+        f"{len(wanted)} cells in {result.scenarios} replacements, the worker killed {result.kills} times"
+    )
     print("\n".join([*table(rows, verdicts), summary, *result.apart, *result.wrong, *result.hung]))  # noqa: T201
     if missing:
         print(f"without a row: {', '.join(sorted(missing))}")  # noqa: T201

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from tests.robustness.backlog import Backlog
-from tests.robustness.cells import Cell, Effect, Fault, Row, Story, Way
+from tests.robustness.cells import Cell, Effect, Fault, Row, Scenario, Way
 
 
 def cell(place: int, fault: Fault = Fault.HTTP_500) -> Cell:
@@ -15,10 +15,10 @@ def cell(place: int, fault: Fault = Fault.HTTP_500) -> Cell:
 CELLS = [cell(place) for place in range(4)]
 
 
-async def begun(backlog: Backlog) -> Story:
-    story = await backlog.next()
-    assert story is not None
-    return story
+async def begun(backlog: Backlog) -> Scenario:
+    scenario = await backlog.next()
+    assert scenario is not None
+    return scenario
 
 
 async def test_settled_cells_are_not_queued_again() -> None:
@@ -51,9 +51,9 @@ async def test_failed_scenario_is_retried_first_in_halves() -> None:
 
 async def test_scenarios_that_kill_a_worker_come_first_then_the_longest() -> None:
     backlog = Backlog([*CELLS, cell(0, Fault.KILLED), cell(0, Fault.HTTP_409)])
-    stories = [await begun(backlog) for _ in range(3)]
-    assert [story.kills for story in stories] == [True, False, False]
-    assert len(stories[1].cells) > len(stories[2].cells)
+    scenarios = [await begun(backlog) for _ in range(3)]
+    assert [scenario.kills for scenario in scenarios] == [True, False, False]
+    assert len(scenarios[1].cells) > len(scenarios[2].cells)
 
 
 async def test_waiting_task_gets_missed_cells_or_learns_that_none_are_left() -> None:
@@ -64,6 +64,6 @@ async def test_waiting_task_gets_missed_cells_or_learns_that_none_are_left() -> 
     assert not any(task.done() for task in waiting)
     await backlog.done(missed=CELLS[:1])
     given, pending = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-    assert [task.result() for task in given] == [Story(Way.FORWARD, (CELLS[0],))]
+    assert [task.result() for task in given] == [Scenario(Way.FORWARD, (CELLS[0],))]
     await backlog.done()
     assert await asyncio.gather(*pending) == [None]

@@ -100,9 +100,9 @@ GOOD = {
 }
 
 
-def ends(story: ObservedScenario, **changes: object) -> ObservedScenario:
+def ends(scenario: ObservedScenario, **changes: object) -> ObservedScenario:
     """The scenario with another ending."""
-    return replace(story, after=replace(story.after, **changes))  # type: ignore[arg-type]
+    return replace(scenario, after=replace(scenario.after, **changes))  # type: ignore[arg-type]
 
 
 BAD = {
@@ -194,12 +194,12 @@ def test_good_scenario_passes(name: str) -> None:
 
 @pytest.mark.parametrize("name", BAD)
 def test_problem_of_a_bad_scenario_is_reported(name: str) -> None:
-    story, expected = BAD[name]
-    found = judge(story)
+    scenario, expected = BAD[name]
+    found = judge(scenario)
     assert any(expected in wrong for wrong in found), found
 
 
 def test_bad_scenario_reports_no_other_problem() -> None:
-    story, expected = BAD["a lost write"]
-    (found,) = judge(story)
+    scenario, expected = BAD["a lost write"]
+    (found,) = judge(scenario)
     assert expected in found

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.robustness.cells import Cell, Fault, Story, Way
+from tests.robustness.cells import Cell, Fault, Scenario, Way
 from tests.robustness.matrix import a_matrix
 from tests.support.faults.nodes import Cluster, Disks, ModelCluster
 from tests.support.faults.real_etcd import RealCluster
@@ -27,7 +27,7 @@ async def test_a_run_that_ends_with_the_removal_leaves_the_alarm_to_the_next_one
     async with a_matrix(tmp_path, etcd, 2, hurry=True) as matrix:
         rows = await matrix.rows((Way.FORWARD, Way.ALARMED))
         removal = next(row for row in rows if row.activity == "remove_member")
-        verdict = await matrix.play_story(Story(Way.ALARMED, (Cell(removal, fault),)))
+        verdict = await matrix.run_scenario(Scenario(Way.ALARMED, (Cell(removal, fault),)))
     assert (verdict.outcome, verdict.wrong) == ("replaced", [])
     assert verdict.reached
     assert "disarm_alarm_of_removed_member" in {call.activity for call in verdict.calls}

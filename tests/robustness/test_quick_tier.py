@@ -48,7 +48,7 @@ def played(add_to_summary: Callable[[str], None]) -> Played:
     _, wanted, result = asyncio.run(quick.play(is_played, ways))
     assert not result.apart, "wrong as a whole, clean in parts: " + "\n".join(result.apart)
     clean = sum(said == CLEAN for said in result.verdicts.values())
-    add_to_summary(f"Fault matrix: {clean} of {len(wanted)} cells clean, in {result.stories} replacements.")
+    add_to_summary(f"Fault matrix: {clean} of {len(wanted)} cells clean, in {result.scenarios} replacements.")
     for stacks in result.hung:
         add_to_summary(f"A worker hung, and was restarted: {stacks}")
     return wanted, result.verdicts

@@ -26,7 +26,7 @@ class Event:
 
 
 @dataclass
-class RunStory:
+class RunRecord:
     """One run, as it happened."""
 
     schedule: Schedule
