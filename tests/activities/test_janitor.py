@@ -334,7 +334,7 @@ async def test_deleted_record_is_not_taken_over(harness: ActivityHarness) -> Non
 async def test_record_that_changed_owner_since_the_verdict_is_not_taken_over(
     interrupted: ActivityHarness,
 ) -> None:
-    with pytest.raises(LockLost, match="the record belongs to"):
+    with pytest.raises(LockLost, match="the record now belongs to"):
         await Janitor(interrupted).take_over(from_first_run="the-one-before")
 
 

@@ -15,7 +15,7 @@ from replace_etcd.audit.views import Page, ReplacementDetails, details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Outcome
-from tests.audit.histories import exported_histories
+from tests.support.audit_histories import exported_histories
 from tests.support.audit_store import Run
 
 EVIL = "<script>alert(1)</script>"

@@ -16,7 +16,7 @@ from replace_etcd.cli import app
 from replace_etcd.cli.options import OutcomeName
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
-from tests.audit.histories import write_history
+from tests.support.audit_histories import write_history
 from tests.support.audit_store import Run
 
 Audit = Callable[..., Result]

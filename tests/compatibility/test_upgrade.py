@@ -22,9 +22,9 @@ from replace_etcd.audit.history_import import events_of
 from replace_etcd.audit.schema import engine_of
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.models.result import ReplacementResult
-from tests.audit.histories import exported_histories, write_history
 from tests.support import postgres
 from tests.support.api_process import url_of
+from tests.support.audit_histories import exported_histories, write_history
 from tests.support.backends.lab import lab_backend
 from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.waiting import until

@@ -20,7 +20,7 @@ from replace_etcd.temporal import replacements, service
 from replace_etcd.temporal.encrypted_history import decrypt
 from replace_etcd.temporal.encryption import KEY_ID, LARGEST_OVERHEAD, CannotDecrypt, Encryption
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
-from tests.audit.histories import exported_histories
+from tests.support.audit_histories import exported_histories
 from tests.support.encryption import encrypting, line
 
 QUEUE = "encrypted"

@@ -16,7 +16,7 @@ CERTIFICATE_REMEDIES = (
     ("expired", "renew it on the server"),
     ("issuer", "set certificate-authority in the kubeconfig to the authority that has signed it"),
     ("self-signed", "set certificate-authority in the kubeconfig to the authority that has signed it"),
-    ("", "check the kubeconfig with kubectl --context CONTEXT version"),
+    ("", "kubectl --context CONTEXT version shows whether the kubeconfig fits the server"),
 )
 PROXY_REMEDY = (
     "allow CONNECT to the API server, or bypass the proxy: set NO_PROXY, or remove the kubeconfig's proxy-url"

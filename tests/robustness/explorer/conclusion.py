@@ -28,7 +28,7 @@ from lab.models import Member
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.temporal.search_attributes import PHASE
-from tests.robustness.explorer.run_record import RunRecord
+from tests.robustness.explorer.run_log import RunLog
 from tests.robustness.standstill import while_it_comes_on
 from tests.support.faults.run_context import RunContext
 
@@ -55,7 +55,7 @@ class NoEnd(Exception):
 class Conclusion:
     """Sees one run to its end."""
 
-    def __init__(self, context: RunContext, story: RunRecord, old_member_id: str) -> None:
+    def __init__(self, context: RunContext, story: RunLog, old_member_id: str) -> None:
         self._context = context
         self._story = story
         self._old_member_id = old_member_id

@@ -27,7 +27,7 @@ from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from tests.robustness.explorer.actors import actors
 from tests.robustness.explorer.conclusion import AWAY, Conclusion, NoEnd, until_nothing_runs
-from tests.robustness.explorer.run_record import RunRecord, removals
+from tests.robustness.explorer.run_log import RunLog, removals
 from tests.robustness.standstill import while_it_comes_on
 from tests.support.faults.judge import ClusterState, ObservedScenario
 from tests.support.faults.model import Open, running_models
@@ -47,10 +47,10 @@ COULD_NOT = (*AWAY, WorkflowUpdateFailedError, WorkflowAlreadyStartedError)
 
 async def explore(
     schedule: Schedule, opened: AbstractAsyncContextManager[RunContext], etcd: str, directory: Path
-) -> RunRecord:
+) -> RunLog:
     """One run, from an empty system to the verdict."""
     began = time.monotonic()
-    story = RunRecord(schedule, etcd, lambda: time.monotonic() - began)
+    story = RunLog(schedule, etcd, lambda: time.monotonic() - began)
     try:
         async with opened as context:
             began = time.monotonic()
@@ -65,7 +65,7 @@ async def explore(
     return story
 
 
-async def _play(context: RunContext, schedule: Schedule, story: RunRecord) -> None:
+async def _play(context: RunContext, schedule: Schedule, story: RunLog) -> None:
     context.replica, context.request = schedule.replica, schedule.request
     await context.lab.start_traffic(2)
     while not (members := await context.lab.members()):  # noqa: ASYNC110 - an election announces nothing
@@ -90,7 +90,7 @@ async def _play(context: RunContext, schedule: Schedule, story: RunRecord) -> No
         await asyncio.gather(watching, return_exceptions=True)
 
 
-async def _carry_out(context: RunContext, schedule: Schedule, story: RunRecord) -> None:
+async def _carry_out(context: RunContext, schedule: Schedule, story: RunLog) -> None:
     """Every fault at its moment; one whose moment has not come when nothing runs, or nothing new, is left out."""
     faults = [asyncio.create_task(_one(context, story, *item)) for item in schedule.faults]
     acting = asyncio.create_task(asyncio.wait(faults))
@@ -107,7 +107,7 @@ async def _carry_out(context: RunContext, schedule: Schedule, story: RunRecord) 
     story.tell("every fault is lifted")
 
 
-async def _one(context: RunContext, story: RunRecord, moment: Moment, fault: Fault) -> None:
+async def _one(context: RunContext, story: RunLog, moment: Moment, fault: Fault) -> None:
     await context.reach(moment)
     story.acted(fault)
     try:
@@ -119,7 +119,7 @@ async def _one(context: RunContext, story: RunRecord, moment: Moment, fault: Fau
 
 async def _judge(
     context: RunContext,
-    story: RunRecord,
+    story: RunLog,
     watcher: Watcher,
     before: ClusterState,
     old_member_id: str,
@@ -185,10 +185,10 @@ def _arguments(words: list[str] | None) -> argparse.Namespace:
     return parser.parse_args(words)
 
 
-async def _explore_all(seeds: Iterable[int], wanted: argparse.Namespace) -> list[RunRecord]:
+async def _explore_all(seeds: Iterable[int], wanted: argparse.Namespace) -> list[RunLog]:
     turns = asyncio.Semaphore(wanted.jobs)
 
-    async def in_turn(seed: int, explore_one: Callable[[int, Path], Awaitable[RunRecord]]) -> RunRecord:
+    async def in_turn(seed: int, explore_one: Callable[[int, Path], Awaitable[RunLog]]) -> RunLog:
         async with turns:
             with tempfile.TemporaryDirectory(prefix="explorer-") as directory:
                 story = await explore_one(seed, Path(directory))
@@ -205,7 +205,7 @@ async def _explore_all(seeds: Iterable[int], wanted: argparse.Namespace) -> list
             return await asyncio.gather(*(in_turn(seed, partial(_with_a_model, opened)) for seed in seeds))
 
 
-async def _in_a_lab(wanted: argparse.Namespace, seed: int, directory: Path) -> RunRecord:
+async def _in_a_lab(wanted: argparse.Namespace, seed: int, directory: Path) -> RunLog:
     etcd = wanted.etcd or _etcd_of(seed)
     oldest = etcd == distributed_etcd_folder()
     schedule = schedule_of(seed, without=CRASHES if oldest else ())
@@ -214,7 +214,7 @@ async def _in_a_lab(wanted: argparse.Namespace, seed: int, directory: Path) -> R
     return await explore(schedule, context, "3.5.1" if oldest else etcd.name, directory)
 
 
-async def _with_a_model(opened: Open, seed: int, directory: Path) -> RunRecord:
+async def _with_a_model(opened: Open, seed: int, directory: Path) -> RunLog:
     schedule = schedule_of(seed, without=SHARED, replicas=[FAILED])
     return await explore(schedule, opened(schedule), "model", directory)
 

@@ -8,7 +8,7 @@ import pytest
 
 from lab.judge import Sighting
 from replace_etcd.models.result import Outcome
-from tests.robustness.explorer.run_record import RunRecord, removals
+from tests.robustness.explorer.run_log import RunLog, removals
 from tests.support.faults.judge import ON_DELETE, ClusterState, Listed, ObservedScenario, Pod
 from tests.support.faults.observations import Entry, Observations, Sample
 from tests.support.faults.schedule import Fault, schedule_of
@@ -147,7 +147,7 @@ def test_the_world_says_how_it_ended() -> None:
 
 
 def test_an_excuse_is_only_what_was_done() -> None:
-    story = RunRecord(schedule_of(1), "3.5.35", lambda: 0.0)
+    story = RunLog(schedule_of(1), "3.5.35", lambda: 0.0)
     kill = Fault("survivor-kill", params={"replica": NAMES[0]})
     deletion = Fault("kubectl-delete-pdb")
     story.acted(kill)

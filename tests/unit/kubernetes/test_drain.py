@@ -86,7 +86,7 @@ class AttemptWithLock(Attempt):
     """An attempt that always holds the record."""
 
     async def check_before_change(self, phase: Phase | None = None) -> None:
-        self._unanswered += 1
+        self._changes_in_flight += 1
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from lab.kube_client import ApiError, Json
 from replace_etcd.kubernetes.shapes.pod_template import read_pointer
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from tests.robustness.explorer.actors import Actor
-from tests.robustness.explorer.run_record import DELETED_AFTERWARDS, DELETED_BEFORE_THE_BACKUP
+from tests.robustness.explorer.run_log import DELETED_AFTERWARDS, DELETED_BEFORE_THE_BACKUP
 from tests.support.faults.run_context import RECORD, RunContext
 from tests.support.faults.schedule import Fault
 

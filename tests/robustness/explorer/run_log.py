@@ -26,7 +26,7 @@ class Event:
 
 
 @dataclass
-class RunRecord:
+class RunLog:
     """One run, as it happened."""
 
     schedule: Schedule

@@ -1,10 +1,10 @@
-"""Reads `histories.tar.xz`: exported workflow histories, the sample input of `replace-etcd audit import`.
+"""Reads `audit_histories.tar.xz`: exported workflow histories, the sample input of `replace-etcd audit import`.
 
 Each file of the archive is the output of `temporal workflow show -o json` for one run, with one key added at the top
 level: `"outcome"`, the outcome that the import must report. The samples stand for runs that are older than the audit,
 so they are not recorded again when the workflow changes. To add or change a sample, run in the repository's root:
 
-    archive=$PWD/tests/audit/histories.tar.xz
+    archive=$PWD/tests/support/audit_histories.tar.xz
     cd "$(mktemp -d)" && tar --extract --file "$archive"
     temporal workflow show --workflow-id ID --run-id RUN -o json | jq '{outcome: "OUTCOME"} + .' >NAME.json
     tar --create --xz --sort=name --owner=0 --group=0 --numeric-owner --mtime=@0 --file "$archive" *.json
@@ -16,7 +16,7 @@ import tarfile
 from functools import cache
 from pathlib import Path
 
-ARCHIVE = Path(__file__).with_name("histories.tar.xz")
+ARCHIVE = Path(__file__).with_name("audit_histories.tar.xz")
 
 
 @cache
