@@ -96,6 +96,7 @@ class WrittenWithSaga:
         settled = await saga.settle(Members.settle_removal, Order, "settle")
         guard = saga.start_guard(Guard.stand_guard, Order, "guard")
         await saga.compensate(Guard.note_hold, HoldOrder, "note", reason="held")
+        await workflow.wait([guard])  # the scripted guard ends by itself
         await saga.end_guard(guard)
         await saga.rest_safely(removed=saga.past_the_point_of_no_return and settled.may_be_sent)
         return [each.summary for each in saga.steps[:4]]
