@@ -45,7 +45,7 @@ class StepTraces(Interceptor):
         self._tracer = tracer
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
-        """Wrap every activity."""
+        """Give each attempt of an activity its own span."""
         return _TracedStep(next, self._tracer)
 
 

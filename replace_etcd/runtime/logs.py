@@ -58,7 +58,7 @@ class StepLogs(Interceptor):
     """A worker's interceptor that logs the beginning and the end of each step."""
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
-        """Wrap every activity."""
+        """Log the beginning and the end of each attempt of an activity."""
         return _StepLog(super().intercept_activity(next))
 
 

@@ -38,7 +38,7 @@ def pairs(history):
 
 
 def what_it_shows(name, content):
-    """Each replacement in the lab counts, since its pins have other optional fields."""
+    """Each replacement in the lab counts, since its target has other optional fields."""
     recorded = history(name, content)
     if attributes(recorded, "workflow_execution_continued_as_new"):
         return set()  # its test has lowered the limit of events; the history that follows it does replay

@@ -68,14 +68,14 @@ FOR_A_WHILE = {
 }
 ONCE = {Fault.FAILS: answers(500), Fault.LOST: lose_the_answer}
 INTERRUPTION = Cell(Row(Way.FORWARD, "cordon_node", 6, Effect.CHANGE, has_exec=False), Fault.JANITOR)
-"""A moment at which there is something to put back."""
+"""A moment at which there is something to roll back."""
 FORGETTING = Cell(
     Row(
         Way.RESET, "restore_pod_disruption_budget", 0, Effect.CHANGE, has_exec=False, begin=POINT_OF_NO_RETURN
     ),
     Fault.RESET,
 )
-"""On the way back; the run that goes on does not know how much of it was done."""
+"""During a rollback; the next run does not know how far the rollback got."""
 FORWARD_STEPS = (INTERRUPTION, FORGETTING)
 JANITORS = 8
 REJOIN = {"limits": {"rejoin": "PT3S"}}

@@ -58,4 +58,4 @@ def test_a_new_member_that_is_lost_with_its_volume_is_to_be_removed(is_lost: boo
     assert state.resume.step is (Phase.PROTECTING if is_lost else Phase.ADDING)
     assert (
         state.follows_earlier_removal is is_lost
-    )  # what was begun before the first removal cannot be put back
+    )  # changes from before the first removal cannot be rolled back
