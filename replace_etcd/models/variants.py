@@ -3,8 +3,9 @@
 - `Joining`: whether replace-etcd adds the new member, or the etcd image does.
 - `EditPolicy`: whether the StatefulSet and its PodDisruptionBudget may be edited, or a controller would revert edits.
 
-The preflight decides both (`preflight/stateful_set/controllers.py`) and stores them in the target as two booleans.
-All other code uses `target.joining` and `target.edit_policy`. The first class of each pair documents the attributes.
+The preflight decides both (`preflight/stateful_set/controllers.py`, `image_scripts.py`) and stores them in the
+target. All other code uses `target.joining` and `target.edit_policy`. The first class of each kind documents the
+attributes.
 """
 
 from typing import Any
@@ -35,11 +36,14 @@ class AddedByWorkflow:
 
     def describe_edit(self, flag: FlagPlace, strategy: str) -> str:
         """Describe the patch of the StatefulSet, given the description of its `strategy` part."""
-        return f"{flag.original} -> {flag.existing}, {strategy}"
+        return (
+            f"{flag.original} -> {flag.existing}, {'no preStop hook, ' if flag.lifecycles else ''}{strategy}"
+        )
 
     def describe_restore(self, flag: FlagPlace, replica: str, strategy: str) -> str:
         """Describe how the StatefulSet is restored, given the description of the `strategy` part."""
-        return f"restore {flag.original}, restart {replica}, {strategy}"
+        hook = " and the preStop hook" if flag.lifecycles else ""
+        return f"restore {flag.original}{hook}, restart {replica}, {strategy}"
 
     def describe_restored_flag(self, flag: FlagPlace) -> str:
         """Return the note of the step that restores the flag."""
@@ -79,6 +83,16 @@ class AddedByImage:
     def describe_joining(self, *, replica: str, node: str, **_: object) -> list[str]:
         """Return the actions of the plan that let the pod start and wait for its image to add the member."""
         return [f"uncordon {node}", f"wait until the image of {replica} has added it as a new member"]
+
+
+class AddedByImageAfterEdit(AddedByWorkflow):
+    """replace-etcd edits and restores the flag, and the image adds the new member because the flag is `existing`."""
+
+    workflow_adds_member = False
+
+    def describe_joining(self, **names: Any) -> list[str]:
+        """Return the actions of the plan that let the pod start and wait for its image to add the member."""
+        return AddedByImage().describe_joining(**names)
 
 
 class EditableObjects:
@@ -128,9 +142,11 @@ Joining = AddedByWorkflow | AddedByImage
 EditPolicy = EditableObjects | ReconciledObjects
 
 
-def joining_for(*, joins_by_itself: bool) -> Joining:
-    """Return the variant for the stored boolean that says whether the image adds the new member."""
-    return AddedByImage() if joins_by_itself else AddedByWorkflow()
+def joining_for(*, joins_by_itself: bool, flag: FlagPlace | None = None) -> Joining:
+    """Return the variant for the stored boolean that says whether the image adds the new member, and for the flag."""
+    if not joins_by_itself:
+        return AddedByWorkflow()
+    return AddedByImageAfterEdit() if flag and flag.original != flag.existing else AddedByImage()
 
 
 def edit_policy_for(*, is_reconciled: bool) -> EditPolicy:

@@ -7,7 +7,8 @@ member.
 Three images add a new member by themselves. A replacement leaves that to the image if the template enables it:
 
 - bitnami/etcd: the entrypoint adds a pod that has no data, but treats the cluster as new while a listed member does not
-  answer. Charts before 2025 set ETCD_INITIAL_CLUSTER_STATE, and with `new` the entrypoint adds no member.
+  answer. Charts before 2025 set ETCD_INITIAL_CLUSTER_STATE, and with `new` the entrypoint adds no member. They also
+  have a preStop hook that removes the member.
 - k0smotron: an init container adds a pod that has no data, after removing the member with the pod's name. The
   controller applies an empty updateStrategy.
 - Kubermatic: the launcher that starts etcd empties the directory of a pod that is not listed, and adds the pod. Every
@@ -28,7 +29,17 @@ from replace_etcd.models.discovery import JoinMethod
 KUBECEPTION = "kubeception"
 BITNAMI = "bitnami/etcd"
 SCRIPTS = "/opt/bitnami/scripts"
-ENTRYPOINT = (f"{SCRIPTS}/libetcd.sh", f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/healthcheck.sh")
+_START, _RUN = f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/run.sh"
+ENTRYPOINT = (
+    f"{SCRIPTS}/libetcd.sh",
+    _START,
+    f"{SCRIPTS}/etcd/setup.sh",
+    _RUN,
+    f"{SCRIPTS}/etcd/healthcheck.sh",
+)
+REMOVAL_MARKER = "member_removal.log"
+"""The preStop hook writes this file next to the data directory. The next start with data then deletes that data."""
+RECOVERY_MARKER = "/snapshots/.disaster_recovery"
 ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
 """A log line of Milvus' build of the bitnami scripts, the only build that starts a member added by somebody else."""
 LONGEST = 80
@@ -135,6 +146,21 @@ def why_not_adding(stateful_set: Object, container: Object) -> str:
 def expects_entrypoint(stateful_set: Object, container: Object) -> bool:
     """Whether the template is written for the bitnami entrypoint scripts, and does not override the entrypoint."""
     return recognise(stateful_set, container)[0].name == BITNAMI and _keeps_entrypoint(container)
+
+
+def has_start_scripts(container: Object) -> bool:
+    """Whether the container alone shows that it is written for the scripts in `ENTRYPOINT`, and lets them run."""
+    return "ETCD_ON_K8S" in _names(container.get("env")) and _keeps_entrypoint(container)
+
+
+def usual_start(container: Object) -> list[str]:
+    """Return the command line of a container that is written for the scripts in `ENTRYPOINT`."""
+    return arguments(container) if container.get("command") else [_START, *(container.get("args") or [_RUN])]
+
+
+def is_on(container: Object, name: str) -> bool:
+    """Whether the scripts take one of their options for true; `start-from-snapshot` is ETCD_START_FROM_SNAPSHOT."""
+    return (option(container, name) or "").lower() in ("yes", "true", "1")
 
 
 def _keeps_entrypoint(container: Object) -> bool:

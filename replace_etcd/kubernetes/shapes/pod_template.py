@@ -174,13 +174,16 @@ def in_pod(flag: FlagPlace) -> str:
 
 
 def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
-    """Return a hash of the pod template that ignores the value of `--initial-cluster-state`."""
+    """Return a hash of the pod template that ignores the edit: `--initial-cluster-state` and suspended hooks."""
     if read_pointer(stateful_set, flag.path) is None:
         return "the flag is at another place"
     template: Object = copy.deepcopy({"spec": {"template": stateful_set["spec"]["template"]}})
     *path, last = flag.path.strip("/").split("/")
     parent = read_pointer(template, "/".join(path))
     parent[int(last) if isinstance(parent, list) else last] = flag.existing
+    for pointer, lifecycle in flag.lifecycles.items():
+        if read_pointer(template, pointer) == lifecycle:
+            del read_pointer(template, pointer)["preStop"]
     return hashlib.sha256(json.dumps(template, sort_keys=True).encode()).hexdigest()[:16]
 
 

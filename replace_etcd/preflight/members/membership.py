@@ -42,6 +42,22 @@ def command_for_people(state: PreflightState, arguments: list[str]) -> str:
     return EtcdClient(state.tools).by_hand(state, next(iter(state.statuses)), arguments)
 
 
+def listed_by_template(state: PreflightState) -> Member:
+    """Return the member, without an id, as the pod of the replica would name it."""
+    name, client_urls = _value(state, "name") or state.replica, _value(state, "advertise-client-urls")
+    return Member(
+        id="",
+        name=name,
+        peer_urls=peer_urls_by_template(state, name),
+        client_urls=client_urls.split(",") if client_urls else [],
+    )
+
+
+def initial_cluster_then(state: PreflightState) -> str:
+    """Return the `--initial-cluster` with which the replica's new member starts."""
+    return _as_flag(_members_after_adding(state))
+
+
 def peer_urls_by_template(state: PreflightState, name: str) -> list[str]:
     """Return the peer URLs for a member that is not listed; empty if they cannot be derived.
 

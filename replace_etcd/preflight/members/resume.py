@@ -15,11 +15,10 @@ import shlex
 from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
+from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import (
     container_index,
-    expand,
     flag_text_in,
-    option,
 )
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
@@ -27,7 +26,7 @@ from replace_etcd.models.plan import Member, Resume
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.membership import peer_urls_by_template
+from replace_etcd.preflight.members.membership import listed_by_template
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.temporal.runs import Chain
 
@@ -118,7 +117,7 @@ def original_flag(state: PreflightState) -> FlagPlace:
     if not state.joining.edits_flag:
         return flag
     if target is not None and flag.original in (target.flag.original, target.flag.existing):
-        return target.flag
+        return target.flag.model_copy(update={"lifecycles": target.flag.lifecycles | flag.lifecycles})
     if is_in_config_map(flag):
         name = copied_from(state.config_maps.found.get(flag.original))
         return flag.model_copy(update={"original": name or flag.original})
@@ -181,7 +180,7 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
             )
         else:
             _resume(state, Phase.ADDING, f"the new member {failed.id} was added, but has not joined yet")
-    elif not failed.started and (record is None or failed.id != record.member_id):
+    elif not failed.started and (record is None or failed.id != record.member_id) and _may_be_kept(state):
         # This member has no data yet, so it need not be removed: only the old data directory has to be emptied.
         state.added_member_id = failed.id
         state.failed_member = _removed_member(state).model_copy(update={"peer_urls": failed.peer_urls})
@@ -194,6 +193,11 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
         )
     elif is_half_done(state):
         _resume(state, Phase.PROTECTING, f"member {failed.id} is not removed yet")
+
+
+def _may_be_kept(state: PreflightState) -> bool:
+    """Whether the pod can start as a member that is listed already: start scripts that add the member cannot."""
+    return not expects_entrypoint(state.stateful_set, state.etcd_container)
 
 
 def _was_added(member: Member, record: Record) -> bool:
@@ -257,18 +261,7 @@ def _removed_member(state: PreflightState) -> Member:
             peer_urls=target.peer_urls,
             client_urls=target.client_urls,
         )
-    container = state.etcd_container
-
-    def value(name: str) -> str:
-        return expand(option(container, name) or "", container, state.replica, state.namespace)
-
-    name, client_urls = value("name") or state.replica, value("advertise-client-urls")
-    return Member(
-        id="",
-        name=name,
-        peer_urls=peer_urls_by_template(state, name),
-        client_urls=client_urls.split(",") if client_urls else [],
-    )
+    return listed_by_template(state)
 
 
 def _target(state: PreflightState) -> ReplacementTarget | None:

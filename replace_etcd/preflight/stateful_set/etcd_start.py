@@ -13,6 +13,7 @@ from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
 from replace_etcd.kubernetes.shapes.variables import Variable, in_template, variables_of
 from replace_etcd.models.variants import Joining
@@ -247,6 +248,8 @@ def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, st
                 yield what, pointer if field == "initContainers" else "", change
                 continue
             for hook, action in (container.get("lifecycle") or {}).items():
+                if hook == "preStop" and has_start_scripts(container):
+                    continue  # the replacement takes that hook out by itself
                 if change := _change((action.get("exec") or {}).get("command") or []):
                     yield f"the {hook} hook of {what}", f"{pointer}/lifecycle/{hook}", change
 

@@ -1,82 +1,103 @@
-"""Preflight: checks whether scripts in the etcd image change the member list. They are read in a survivor, never run.
+"""Preflight: decides who adds the new member if the template is written for an image's start scripts.
 
-The variable ETCD_ON_K8S indicates an entrypoint that adds the member of a pod without data, unless
-ETCD_INITIAL_CLUSTER_STATE is `new`. So if replace-etcd sets `existing` and adds the member, that entrypoint tries to
-add it too, and most builds of the entrypoint then fail at every start.
+The template shows the generation of the chart (`known_shapes`), but not which build of the scripts the image has, or
+whether it has any. So the scripts are read in a survivor. With ETCD_INITIAL_CLUSTER_STATE=existing every build adds a
+pod without data, and most builds fail at every start if that member is listed already. replace-etcd therefore adds the
+member only if the image has no scripts, or scripts that accept a listed member.
 """
 
-import re
+import posixpath
+from collections.abc import Iterable
 
-from replace_etcd.cluster import Object
-from replace_etcd.errors import OutcomeUnknown, ReplacementError
+from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     ACCEPTS_LISTED_MEMBER,
     ENTRYPOINT,
+    RECOVERY_MARKER,
+    REMOVAL_MARKER,
     SCRIPTS,
     expects_entrypoint,
+    is_on,
     why_not_adding,
 )
-from replace_etcd.kubernetes.shapes.pod_template import (
-    VARIABLE,
-    NotFound,
-    container_index,
-    option,
-    without_comments,
-)
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.certificates import NO_PROGRAM
+from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.proof import refuse_unless_removed, report_check_error
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set import controllers as who_replaces
+from replace_etcd.preflight.stateful_set.image_files import NoReader, NotRead, read_files
+from replace_etcd.preflight.stateful_set.pre_stop import check_pre_stop_hooks
 
 NAME = "scripts of the image"
-READ_SECONDS = 10
-_REMOVES = re.compile(r"\bmember\s+remove\b")
-_SCRIPT = re.compile(r"(?<![\w./$-])/(?!(?:usr/)?s?bin/)[\w./-]*(?:\.sh\b|(?i:pre-?stop)[\w.-]*)")
 
 
 async def check_image_scripts(state: PreflightState) -> None:
-    """Check that exactly one of replace-etcd and the image adds the new member, and that no hook removes it again."""
+    """Check that exactly one party adds the new member, and that no hook removes it again."""
     try:
         if expects_entrypoint(state.stateful_set, state.etcd_container):
             await _check_entrypoint(state)
-        await _check_hooks(state)
+        await check_pre_stop_hooks(state)
     except ReplacementError as error:
         report_check_error(state, NAME, error)
 
 
+async def read_entrypoint(state: PreflightState, pods: Iterable[str]) -> str:
+    """Return the start scripts of etcd's image; empty if the image has none. `NotRead` if that is not known."""
+    try:
+        return await read_files(state, state.etcd_container, ENTRYPOINT, pods)
+    except NoReader:  # the scripts need a shell
+        return ""
+
+
 async def _check_entrypoint(state: PreflightState) -> None:
-    container = state.etcd_container
-    scripts = await _read(state, container, list(ENTRYPOINT))
+    scripts, unread = "", ""
+    try:
+        scripts = await read_entrypoint(state, _survivors(state))
+    except NotRead as error:
+        unread = f"the start scripts were not read: {error}"
     if not state.joining.workflow_adds_member:
         # Check again now that the ConfigMaps are read: they may set ETCD_INITIAL_CLUSTER_STATE.
-        why = why_not_adding(state.stateful_set, container)
-        why = why or (f"the image has no scripts in {SCRIPTS}" if scripts == "" else "")
+        why = why_not_adding(state.stateful_set, state.etcd_container)
+        why = why or ("" if scripts or unread else f"the image has no scripts in {SCRIPTS}")
         if why and not _switch_to_adding_by_workflow(state, why):
             return
-    if scripts is None:
-        state.findings.warn(NAME, f"no survivor runs {container['image']}, so its entrypoint was not read")
-    elif scripts and state.joining.workflow_adds_member and ACCEPTS_LISTED_MEMBER not in scripts:
-        evidence = (
-            f"the entrypoint of {container['image']} adds its member only with {VARIABLE}=existing in the pod"
-            " template, and fails if replace-etcd has added it"
-        )
+    if state.joining.workflow_adds_member:
+        _choose_who_adds_after_the_edit(state, scripts, unread)
+    elif unread:
+        state.findings.warn(NAME, f"{unread}; the template shows that the image adds the new member")
+    if unread or REMOVAL_MARKER in scripts:
+        _plan_to_delete_marker(state)
+    if scripts or unread:
+        await _check_restores(state)
+
+
+def _survivors(state: PreflightState) -> list[str]:
+    return [survivor.pod for survivor in state.survivors]
+
+
+def _choose_who_adds_after_the_edit(state: PreflightState, scripts: str, unread: str) -> None:
+    """Leave the adding to scripts that do it once the state is `existing`. An unfinished run keeps its choice."""
+    begun = state.record.target if state.record else None
+    if unread and not (begun and begun.joining.edits_flag):
+        evidence = f"{unread}, so it is not known whether the image accepts a member that replace-etcd adds"
         sentence = "set the variable as an upgrade of the chart does, so that the image adds the member"
         refuse_unless_removed(state, NAME, evidence, _set(state, VARIABLE, "existing", sentence))
-    if scripts and option(container, "start-from-snapshot") in ("yes", "true", "1"):
-        evidence = (
-            "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
-        )
-        state.findings.refuse(NAME, evidence, _set(state, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off"))
+        return
+    by_scripts = bool(scripts) and ACCEPTS_LISTED_MEMBER not in scripts
+    if by_scripts or (unread and begun and begun.joins_by_itself):
+        state.flag, state.joins_by_itself = original_flag(state), True
+        adds = f"the start script of {state.etcd_container['image']} adds the new member"
+        _correct(state, {who_replaces.NAME: f"replace-etcd, which sets {VARIABLE}=existing: then {adds}"})
 
 
 def _switch_to_adding_by_workflow(state: PreflightState, why: str) -> bool:
     """Let replace-etcd add the member, although the template alone suggested that the image would.
 
-    Corrects the evidence of the earlier checks. Returns False if the template has no `--initial-cluster-state` to edit.
+    Returns False if the template has no `--initial-cluster-state` to edit.
     """
     spec = state.stateful_set["spec"]["template"]["spec"]
     try:
@@ -90,15 +111,45 @@ def _switch_to_adding_by_workflow(state: PreflightState, why: str) -> bool:
         )
         return False
     state.joins_by_itself = False
-    corrected = {
-        who_replaces.NAME: f"{who_replaces.ADDS} ({why})",
-        "flag --initial-cluster-state": f"{state.flag.original!r} at {state.flag.path} ({state.container})",
-    }
+    place = f"{state.flag.original!r} at {state.flag.path} ({state.container})"
+    _correct(
+        state, {who_replaces.NAME: f"{who_replaces.ADDS} ({why})", "flag --initial-cluster-state": place}
+    )
+    return True
+
+
+def _correct(state: PreflightState, evidence: dict[str, str]) -> None:
+    """Replace the evidence of earlier checks, which knew only the template."""
     state.findings.checks[:] = [
-        Check.of(each.name, Verdict.OK, corrected[each.name]) if each.name in corrected else each
+        Check.of(each.name, Verdict.OK, evidence[each.name]) if each.name in evidence else each
         for each in state.findings.checks
     ]
-    return True
+
+
+def _plan_to_delete_marker(state: PreflightState) -> None:
+    """The marker lies next to the data directory. If it stayed, the new member's next start would delete its data."""
+    if state.data_path not in ("", "."):
+        state.removal_marker = posixpath.join(posixpath.dirname(state.data_path), REMOVAL_MARKER)
+
+
+async def _check_restores(state: PreflightState) -> None:
+    """Refuse the options with which the scripts would restore a snapshot in the new pod, instead of joining."""
+    container = state.etcd_container
+    if is_on(container, "start-from-snapshot"):
+        evidence = (
+            "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
+        )
+        state.findings.refuse(NAME, evidence, _set(state, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off"))
+    if not is_on(container, "disaster-recovery"):
+        return
+    try:
+        if not await read_files(state, container, [RECOVERY_MARKER], _survivors(state)):
+            return
+        found = f"{RECOVERY_MARKER} exists"
+    except NotRead as error:
+        found = f"{RECOVERY_MARKER} may exist ({error})"
+    evidence = f"{found}, and with ETCD_DISASTER_RECOVERY a pod then restores a snapshot instead of joining"
+    refuse_unless_removed(state, NAME, evidence, _set(state, "ETCD_DISASTER_RECOVERY", "no", "turn it off"))
 
 
 def _set(state: PreflightState, variable: str, value: str, sentence: str) -> WayOut:
@@ -108,49 +159,3 @@ def _set(state: PreflightState, variable: str, value: str, sentence: str) -> Way
         commands=[kubectl_commands.edit_container(state.stateful_set, state.container, env=[entry])],
         afterwards=kubectl_commands.afterwards(state.stateful_set),
     )
-
-
-async def _check_hooks(state: PreflightState) -> None:
-    """Refuse a preStop script that removes the member: the new pod is restarted once, to restore the flag."""
-    name, found = "preStop hook", state.stateful_set
-    for container in found["spec"]["template"]["spec"]["containers"]:
-        hook = ((container.get("lifecycle") or {}).get("preStop") or {}).get("exec") or {}
-        paths = _SCRIPT.findall(" ".join(hook.get("command") or []))
-        text = await _read(state, container, paths) if paths else ""
-        if text is not None and not _REMOVES.search(without_comments(text)):
-            continue
-        does = "was not read, and may remove the member" if text is None else "runs `member remove`"
-        evidence = f"{', '.join(paths)} in container {container['name']} {does}"
-        if not state.joining.edits_flag:
-            state.findings.warn(
-                name, f"{evidence}; the image adds the member again, and the new pod is not restarted"
-            )
-            continue
-        way_out = WayOut(
-            sentence="remove the hook until the end of the replacement",
-            commands=[kubectl_commands.edit_container(found, container["name"], lifecycle={"preStop": None})],
-            afterwards=kubectl_commands.afterwards(found),
-        )
-        state.findings.refuse(
-            name, f"{evidence}; the new member would be lost when its pod restarts", way_out
-        )
-
-
-async def _read(state: PreflightState, container: Object, paths: list[str]) -> str | None:
-    """Return the text of those files that exist in a survivor's container; None if no survivor runs the same image."""
-    for survivor in state.survivors:
-        spec = state.pods[survivor.pod]["spec"]
-        if container["name"] not in [each["name"] for each in spec["containers"]]:
-            continue
-        if spec["containers"][container_index(spec, container["name"])]["image"] != container["image"]:
-            continue
-        try:
-            answer = await state.tools.cluster.execute(
-                state.namespace, survivor.pod, container["name"], ["cat", *paths], seconds=READ_SECONDS
-            )
-        except OutcomeUnknown as error:
-            if NO_PROGRAM not in str(error):
-                raise
-            return ""  # an image without `cat` has no shell for a script either
-        return answer.stdout
-    return None

@@ -1,0 +1,190 @@
+"""Who adds the member of an image with start scripts, and which preStop hooks are taken out for the replacement."""
+
+import copy
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import OutcomeUnknown
+from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
+from replace_etcd.kubernetes.edits.stateful_set import flag_back
+from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER, REMOVAL_MARKER
+from replace_etcd.kubernetes.shapes.pod_template import find_flag, template_digest
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Member, Verdict
+from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
+from replace_etcd.preflight.credentials.certificates import NO_PROGRAM
+from replace_etcd.preflight.members.resume import original_flag, resume_with_silent_member
+from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.preflight.stateful_set.etcd_start import membership_scripts
+from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
+from replace_etcd.record.by_hand import instructions
+from replace_etcd.record.template_guard import _restoring_patch
+from replace_etcd.settings import Settings
+from tests.support.records import record
+from tests.support.script import TARGET
+from tests.unit.preflight.test_new_pod import STATE, bitnami, not_ok, only, template_of
+
+ADDS = "etcdctl member add"
+LIFECYCLE = "/spec/template/spec/containers/0/lifecycle"
+DENIED = CommandResult("", "cat: /opt/x.sh: Permission denied", 1)
+
+
+def script_hook(*command):
+    return {"preStop": {"exec": {"command": list(command or ["/opt/prestop.sh"])}}}
+
+
+async def checked(state, cluster, files):
+    """Run the checks; `files` is the text of every file, or a function that answers each command."""
+    if isinstance(files, str):
+        cluster.files = files
+    else:
+
+        async def execute(namespace, pod, container, command, *, seconds):
+            return files(command)
+
+        cluster.execute = execute
+    assert not refuse_if_others_replace(state, state.stateful_set)
+    if state.joining.edits_flag:
+        state.flag = find_flag(template_of(state), "etcd")
+    state.data_path = "db"
+    await check_image_scripts(state)
+    return state
+
+
+@pytest.mark.parametrize(
+    ("cluster_state", "scripts", "variant"),
+    [
+        ("new", "", AddedByWorkflow),
+        ("new", ACCEPTS_LISTED_MEMBER, AddedByWorkflow),
+        ("new", ADDS, AddedByImageAfterEdit),
+        ("existing", ADDS, AddedByImage),
+        ("existing", "", AddedByWorkflow),
+        (None, ADDS, AddedByImage),
+    ],
+)
+async def test_exactly_one_party_adds_the_member(cluster_state, scripts, variant):
+    state = await checked(*bitnami(cluster_state), scripts)
+    assert type(state.joining) is variant
+    assert ("also adds" in state.findings.checks[0].evidence) is (variant is AddedByWorkflow)
+    assert not_ok(state) == []
+
+
+async def test_without_scripts_and_without_a_state_nothing_would_add_the_member():
+    state = await checked(*bitnami(None), "")
+    assert f'"name":"{STATE}","value":"new"' in only(state, Verdict.REFUSE).commands[0]
+
+
+@pytest.mark.parametrize("why", ["another image", "no permission"])
+async def test_scripts_that_were_not_read_are_not_taken_for_absent(why):
+    state, cluster = bitnami("new")
+    if why == "another image":
+        template_of(state)["containers"][0]["image"] = "mirror/etcd:v3.6.4"
+    await checked(state, cluster, lambda _: DENIED)
+    assert f'"name":"{STATE}","value":"existing"' in only(state, Verdict.REFUSE).commands[0]
+
+
+@pytest.mark.parametrize(("programs", "variant"), [(["sh"], AddedByImageAfterEdit), ([], AddedByWorkflow)])
+async def test_an_image_without_cat_is_read_by_its_shell(programs, variant):
+    def answer(command):
+        if command[0] not in programs:
+            raise OutcomeUnknown(NO_PROGRAM)
+        return CommandResult(ADDS, "", 0)
+
+    assert type((await checked(*bitnami("new"), answer)).joining) is variant
+
+
+@pytest.mark.parametrize(("scripts", "marker"), [(REMOVAL_MARKER, REMOVAL_MARKER), (ADDS, "")])
+async def test_the_file_that_would_make_the_new_member_delete_its_data_is_wiped(scripts, marker):
+    assert (await checked(*bitnami("existing"), scripts)).removal_marker == marker
+
+
+@pytest.mark.parametrize(("marker", "is_refused"), [("etcd-1:2379", True), ("", False)])
+async def test_an_unfinished_disaster_recovery_is_refused(marker, is_refused):
+    state, cluster = bitnami("existing")
+    template_of(state)["containers"][0]["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
+    await checked(state, cluster, lambda words: CommandResult(marker if len(words) == 2 else ADDS, "", 0))
+    assert state.findings.refused is is_refused
+
+
+@pytest.mark.parametrize(
+    ("lifecycle", "script", "words"),
+    [
+        (script_hook(), "etcdctl member remove $id", "runs `member remove`"),
+        (script_hook("sh", "-c", "etcdctl member remove $id"), "", "runs `member remove`"),
+        (script_hook(), ". /opt/library\nleave", "not known what `.` does"),
+        (script_hook(), "echo $(leave)", "not known"),
+        (script_hook("sh", "-c", "sleep 5 && leave"), "", "not known what `leave` does"),
+        (script_hook("/usr/bin/leave"), "", "not known"),
+        (script_hook(), lambda _: DENIED, "Permission denied"),
+        ({"preStop": {"httpGet": {"port": 80}}}, "", "sends a request"),
+        (script_hook(), "#!/bin/bash\n# member remove", ""),
+        (script_hook("/bin/sh", "-c", "sleep 5; /opt/prestop.sh"), "set -e\necho bye", ""),
+        ({"preStop": {"sleep": {"seconds": 5}}}, "", ""),
+    ],
+)
+async def test_a_hook_stays_in_the_template_only_if_it_is_known_to_be_harmless(lifecycle, script, words):
+    state, cluster = bitnami("new", lifecycle=lifecycle, command=["etcd"])
+    await checked(state, cluster, script)
+    assert original_flag(state).lifecycles == ({LIFECYCLE: lifecycle} if words else {})
+    assert [words in check.evidence for check in not_ok(state)] == ([True] if words else [])
+    assert not state.findings.refused
+
+
+async def test_without_an_edit_of_the_flag_no_pod_is_restarted_and_the_hook_stays():
+    state = await checked(*bitnami("existing", lifecycle=script_hook()), "member remove")
+    assert "not restarted" in only(state, Verdict.WARN).evidence
+    assert not state.flag.lifecycles
+
+
+def test_an_inline_hook_beside_start_scripts_is_no_reason_to_refuse():
+    state, _ = bitnami("new", lifecycle=script_hook("sh", "-c", "etcdctl member remove $id"))
+    assert list(membership_scripts(template_of(state), AddedByWorkflow())) == []
+
+
+def test_an_added_member_that_never_started_is_removed_because_the_scripts_cannot_use_it():
+    state, _ = bitnami("new")
+    resume_with_silent_member(state, Member(id="b9", peer_urls=["https://kube-etcd-1:2380"]))
+    assert (state.resume.step, state.added_member_id) == (Phase.PROTECTING, "")
+
+
+async def planned_and_edited():
+    """Return the target of a plan with a hook, the StatefulSet as it was planned, and the same after the edit."""
+    lifecycle = script_hook() | {"postStart": {"sleep": {"seconds": 1}}}
+    state = await checked(*bitnami("new", lifecycle=lifecycle), f"{ADDS}; member remove")
+    state.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    edited = copy.deepcopy(state.stateful_set)
+    container = edited["spec"]["template"]["spec"]["containers"][0]
+    container["env"][-1]["value"] = "existing"
+    (operation,) = suspend_hooks(state.flag, edited)
+    container["lifecycle"] = operation["value"]
+    assert list(container["lifecycle"]) == ["postStart"]
+    fields = {"flag": state.flag, "joins_by_itself": True, "stateful_set_uid": "uid"}
+    return TARGET.model_copy(update=fields), state.stateful_set, edited
+
+
+async def test_the_hook_is_a_part_of_the_edit_for_the_digest_the_guard_and_the_rollback():
+    target, planned, edited = await planned_and_edited()
+    assert template_digest(planned, target.flag) == template_digest(edited, target.flag)
+    assert _restoring_patch(edited, target, flag=True) == []
+    assert LIFECYCLE in [each["path"] for each in _restoring_patch(planned, target, flag=True)]
+    assert LIFECYCLE in [each["path"] for each in flag_back(edited, target)]
+    edited["spec"]["template"]["spec"]["containers"][0]["lifecycle"] = script_hook("by-somebody-else")
+    assert restore_hooks(target.flag, edited) == []
+
+
+async def test_a_resumed_run_knows_the_hook_and_who_adds_from_the_record():
+    target, _, edited = await planned_and_edited()
+    state, cluster = bitnami("existing")
+    state.stateful_set, state.record = edited, record(target=target)
+    await checked(state, cluster, ADDS)
+    assert (type(state.joining), original_flag(state)) == (AddedByImageAfterEdit, target.flag)
+
+
+@pytest.mark.parametrize(("phase", "takes_it_out"), [(Phase.DRAINING, False), (Phase.CLEANING, True)])
+async def test_the_manual_instructions_put_the_hook_back(phase, takes_it_out):
+    target, _, _ = await planned_and_edited()
+    text = instructions(record(target=target, phase=phase, furthest=phase), Settings())
+    assert text.count("/opt/prestop.sh") == 1
+    assert text.count(LIFECYCLE) == 1 + takes_it_out
+    assert "member add" not in text
