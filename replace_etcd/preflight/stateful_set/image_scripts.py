@@ -15,9 +15,11 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_fl
 from replace_etcd.kubernetes.shapes.known_shapes import (
     ACCEPTS_LISTED_MEMBER,
     ENTRYPOINT,
+    MEMBER_ID_FILE,
     RECOVERY_MARKER,
     REMOVAL_MARKER,
     SCRIPTS,
+    data_directory,
     expects_entrypoint,
     is_on,
     why_not_adding,
@@ -71,6 +73,8 @@ async def _check_entrypoint(state: PreflightState) -> None:
         state.findings.warn(NAME, f"{unread}; the template shows that the image adds the new member")
     if unread or REMOVAL_MARKER in scripts:
         _plan_to_delete_marker(state)
+    if MEMBER_ID_FILE in scripts and (directory := data_directory(state.etcd_container)):
+        state.member_id_file = directory + MEMBER_ID_FILE
     if scripts or unread:
         await _check_restores(state)
 

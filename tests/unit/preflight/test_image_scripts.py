@@ -1,13 +1,15 @@
 """Who adds the member of an image with start scripts, and which preStop hooks are taken out for the replacement."""
 
+import asyncio
 import copy
 
 import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown
+from replace_etcd.etcd.member_id_file import fill_command
 from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
-from replace_etcd.kubernetes.edits.stateful_set import flag_back
+from replace_etcd.kubernetes.edits.stateful_set import flag_restoring_patch
 from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER, REMOVAL_MARKER
 from replace_etcd.kubernetes.shapes.pod_template import find_flag, template_digest
 from replace_etcd.models.phase import Phase
@@ -168,7 +170,7 @@ async def test_the_hook_is_a_part_of_the_edit_for_the_digest_the_guard_and_the_r
     assert template_digest(planned, target.flag) == template_digest(edited, target.flag)
     assert _restoring_patch(edited, target, flag=True) == []
     assert LIFECYCLE in [each["path"] for each in _restoring_patch(planned, target, flag=True)]
-    assert LIFECYCLE in [each["path"] for each in flag_back(edited, target)]
+    assert LIFECYCLE in [each["path"] for each in flag_restoring_patch(edited, target)]
     edited["spec"]["template"]["spec"]["containers"][0]["lifecycle"] = script_hook("by-somebody-else")
     assert restore_hooks(target.flag, edited) == []
 
@@ -188,3 +190,15 @@ async def test_the_manual_instructions_put_the_hook_back(phase, takes_it_out):
     assert text.count("/opt/prestop.sh") == 1
     assert text.count(LIFECYCLE) == 1 + takes_it_out
     assert "member add" not in text
+
+
+@pytest.mark.parametrize(("before", "after"), [(None, None), ("", "d4\n"), ("a1\n", "a1\n")])
+async def test_only_an_empty_file_for_the_member_id_is_filled(tmp_path, before, after):
+    state = await checked(*bitnami("new"), f'{ADDS} >"$ETCD_DATA_DIR/member_id"')
+    assert state.member_id_file == "/data/db/member_id"
+    file = tmp_path / "member_id"
+    if before is not None:
+        file.write_text(before)
+    command = fill_command(TARGET.model_copy(update={"member_id_file": str(file)}))
+    assert await (await asyncio.create_subprocess_exec(*command, "d4")).wait() == 0
+    assert (file.read_text() if file.exists() else None) == after
