@@ -65,7 +65,7 @@ class AddedByImage:
     why_no_restart = "the template was not edited"
 
     def edited_fields(self, _flag: FlagPlace) -> list[str]:
-        """Return only the type of the strategy: k0smotron applies an empty `updateStrategy`, which keeps the type."""
+        """Return only the type of the strategy: one product applies an empty `updateStrategy`, which keeps the type."""
         return ["/spec/updateStrategy/type"]
 
     def describe_edit(self, _flag: FlagPlace, strategy: str) -> str:
