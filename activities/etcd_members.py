@@ -33,6 +33,7 @@ from replace_etcd.etcd.joining import (
     watch_new_pod,
 )
 from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.member_id_file import fill_member_id_file
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors, container_runs, pods_of_survivors
@@ -380,6 +381,7 @@ class EtcdMemberActivities:
 
             reached = with_diagnosis(is_healthy, self._tools, target)
             await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=input.patience_seconds)
+            await fill_member_id_file(self._tools, attempt, target, new_id)
         return MembersSeen(members=members, note=f"{target.member_name} is {new_id}, {len(members)} voters")
 
 

@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.edits.headless_service import (
     restore_headless_service,
     way_to_restore,
 )
+from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_of,
@@ -63,8 +64,9 @@ class StatefulSetActivities:
 
         def decide(found: Object) -> Patch:
             flag, strategy = flag_of(found, target), found["spec"]["updateStrategy"]
+            hooks = suspend_hooks(target.flag, found)
             if flag == target.flag.existing and strategy == temporary:
-                return []
+                return hooks
             if flag not in (target.flag.original, target.flag.existing) or strategy not in (
                 target.update_strategy,
                 temporary,
@@ -77,6 +79,7 @@ class StatefulSetActivities:
                 tested("/spec/updateStrategy", strategy),
                 replaced(target.flag.path, target.flag.existing),
                 replaced("/spec/updateStrategy", temporary),
+                *hooks,
             ]
 
         async with fenced(self._tools, input, defer=True) as attempt:
@@ -95,13 +98,13 @@ class StatefulSetActivities:
         target = input.target
 
         def decide(found: Object) -> Patch:
-            if flag_of(found, target) == target.flag.original:
-                return []
-            operations = [
-                tested(target.flag.path, target.flag.existing),
-                replaced(target.flag.path, target.flag.original),
-            ]
-            if found["spec"]["updateStrategy"] != strategy_during_replacement(target):
+            operations = restore_hooks(target.flag, found)
+            if flag_of(found, target) != target.flag.original:
+                operations += [
+                    tested(target.flag.path, target.flag.existing),
+                    replaced(target.flag.path, target.flag.original),
+                ]
+            if operations and found["spec"]["updateStrategy"] != strategy_during_replacement(target):
                 operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
             return operations
 

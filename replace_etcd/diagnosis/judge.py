@@ -10,6 +10,7 @@ from replace_etcd.diagnosis.majority import (
     members_with_wrong_data,
     why_outside,
 )
+from replace_etcd.diagnosis.members_left import after_members_left, pods_that_left
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
@@ -40,6 +41,8 @@ CONCLUSIONS_BY_CAUSE = {
 def diagnose(evidence: Evidence) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
     following = largest_group_with_leader(evidence.statuses)
+    if left := pods_that_left(evidence, following):
+        return after_members_left(evidence, left)
     unasked = [member for member in evidence.members if _is_ready_and_unasked(member)]
     if len(following) + len(unasked) < quorum(len(evidence.members)):
         return _without_majority(evidence, following)

@@ -1,5 +1,9 @@
 """Where a pod template sets etcd's flag `--initial-cluster-state`, which a new member needs to be `existing`."""
 
+from typing import Any
+
+from pydantic import Field
+
 from replace_etcd.models import Message
 
 
@@ -14,6 +18,12 @@ class FlagPlace(Message):
     pointer: str
     original: str
     existing: str
+    lifecycles: dict[str, dict[str, Any]] = Field(default={}, exclude_if=lambda value: not value)
+    """By JSON pointer, each `lifecycle` whose preStop hook is out of the template for as long as the flag is edited."""
+
+    def without_hook(self, pointer: str) -> dict[str, Any]:
+        """Return one of the `lifecycles` as the template has it during the replacement."""
+        return {name: hook for name, hook in self.lifecycles[pointer].items() if name != "preStop"}
 
     @property
     def path(self) -> str:

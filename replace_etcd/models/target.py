@@ -79,11 +79,6 @@ class MemberPart(Message):
     survivors: list[Survivor]
 
     @property
-    def joining(self) -> Joining:
-        """Who adds the new member, and what follows from that."""
-        return joining_for(joins_by_itself=self.joins_by_itself)
-
-    @property
     def edit_policy(self) -> EditPolicy:
         """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
         return edit_policy_for(is_reconciled=self.is_reconciled)
@@ -140,6 +135,10 @@ class DataPart(Message):
     """The data directory, relative to the root of the volume."""
     log_path: IfSet[str] = ""
     """The directory of etcd's write-ahead log on the same volume, if it is outside `data_path`."""
+    removal_marker: IfSet[str] = ""
+    """A file on the volume that makes the image's start script delete the data. The wipe deletes this file, too."""
+    member_id_file: IfSet[str] = ""
+    """The file in etcd's container in which the start script keeps the member ID, and which must not stay empty."""
 
 
 class NodePart(Message):
@@ -246,6 +245,11 @@ class ReplacementTarget(
     MemberPart,
 ):
     """The objects that a replacement may touch, identified by UID or member ID, as the preflight found them."""
+
+    @property
+    def joining(self) -> Joining:
+        """Who adds the new member, and what follows from that."""
+        return joining_for(joins_by_itself=self.joins_by_itself, flag=self.flag)
 
     @property
     def without_node(self) -> Self:

@@ -30,6 +30,7 @@ from replace_etcd.preflight.members.survivors import (
     check_versions,
     may_administer,
 )
+from replace_etcd.preflight.members_left import refuse_if_members_left
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.missing_pods import refuse_missing_pods, wait_for_missing_pods
 from replace_etcd.preflight.storage.new_volume import is_volume_lost
@@ -63,6 +64,7 @@ async def check_etcd(state: PreflightState) -> None:
     state.statuses = largest_group_with_leader(found.health.statuses)
     if (
         _refuse_locked_database(state, found)
+        or await refuse_if_members_left(state)
         or not await require_majority(state, found.health)
         or not await _list_members(state)
     ):

@@ -82,6 +82,8 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         client_endpoint=state.client_endpoint,
         data_path=state.data_path,
         log_path=state.log_path,
+        removal_marker=state.removal_marker,
+        member_id_file=state.member_id_file,
         node=node["metadata"]["name"],
         node_uid=node["metadata"]["uid"],
         node_hostname=(node["metadata"].get("labels") or {}).get(HOSTNAME, ""),

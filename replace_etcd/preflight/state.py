@@ -114,6 +114,8 @@ class PreflightState:
     client_endpoint: str = ""
     data_path: str = ""
     log_path: str = ""
+    removal_marker: str = ""
+    member_id_file: str = ""
     node: Object = field(default_factory=dict)
     node_ready: bool = True
     volume_can_move: bool = False
@@ -141,7 +143,7 @@ class PreflightState:
     @property
     def joining(self) -> Joining:
         """Who adds the new member, and what follows from that."""
-        return joining_for(joins_by_itself=self.joins_by_itself)
+        return joining_for(joins_by_itself=self.joins_by_itself, flag=self.flag)
 
     @property
     def edit_policy(self) -> EditPolicy:

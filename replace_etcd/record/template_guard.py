@@ -15,6 +15,7 @@ from replace_etcd.cluster import STATEFUL_SET, Object, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.edits.hooks import suspend_hooks
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import flag_of, stateful_set_name, strategy_during_replacement
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
@@ -182,4 +183,4 @@ def _restoring_patch(found: Object | None, target: ReplacementTarget, flag: bool
         )
     if flag and flag_of(found, target) == target.flag.original != target.flag.existing:
         operations.append({"op": "replace", "path": target.flag.path, "value": target.flag.existing})
-    return operations
+    return [*operations, *suspend_hooks(target.flag, found)] if flag else operations

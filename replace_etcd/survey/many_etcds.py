@@ -107,7 +107,11 @@ class EtcdSurvey:
             has_alarm = any(
                 ALARM in error for status in evidence.statuses.values() for error in status.errors
             )
-            if has_alarm and not thoroughly:
+            # A pod that is Ready without a majority of the pods may be all that is left of the member list.
+            may_have_left = (
+                any(each.is_healthy for each in members) and diagnose(evidence).cure is Cure.RESTORE
+            )
+            if (has_alarm or may_have_left) and not thoroughly:
                 evidence = await self._examined(stateful_set) or evidence
         if any(member.logs.is_forbidden for member in evidence.members):
             self.without_logs.add(etcd.namespace)

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from lab import fixture
-from lab.fixture.names import DATA_DIRECTORY, claim_of, node_of
+from lab.fixture.names import claim_of, node_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.edits.headless_service import way_to_restore, widen_by_kubectl
 from replace_etcd.models.phase import Phase
@@ -104,16 +104,6 @@ async def initial_cluster_lacks_a_member(context):
 
 async def impatient_probe(context):
     await context.edit(livenessProbe={"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1})
-
-
-async def hook_removes_the_member(context):
-    """The survivors have the script on their volumes, as they would in their image."""
-    script = f"{DATA_DIRECTORY}/prestop.sh"
-    for survivor in ("kube-etcd-0", "kube-etcd-1"):
-        await context.kubectl(
-            "exec", survivor, "--", "sh", "-c", f"echo 'etcdctl member remove $ID' >{script}"
-        )
-    await context.edit(lifecycle={"preStop": {"exec": {"command": [script]}}})
 
 
 async def service_names_ready_pods(context):
@@ -260,7 +250,6 @@ OTHERS = [
     Row("preflight.members.resume._give_back", "no other replacement", record_is_taken_by_hand),
 ]
 SLOW = [
-    Row("preflight.stateful_set.image_scripts._check_hooks", "preStop hook", hook_removes_the_member),
     Row(
         "diagnosis.remedies._after_edit",
         "cause of the failure",

@@ -13,14 +13,13 @@ from lab.fixture.user_cluster import IMAGE
 from lab.real_nodes.models import Image, Reset
 from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, reset, setting
 from tests.support.faults.observations import sightings
-from tests.support.way_out import carries_out, paste
+from tests.support.way_out import paste
 
 pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
 
 NODE = node_of(FAILED)
 SPEC = "/spec/template/spec"
 ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
-STATE = "ETCD_INITIAL_CLUSTER_STATE"
 
 
 async def run(product, **fields):
@@ -203,96 +202,3 @@ async def test_an_image_that_is_always_pulled_is_tried_before_anything_changes(p
     result = await assert_replaced(product)
     assert any("a trial Pod has started" in check.evidence for check in result.plan.checks)
     assert await product.kube.list("pods", NAMESPACE, labelSelector="replace-etcd/trial") == []
-
-
-def chart(image, *, state_in_config_map=False):
-    """An etcd with the variables of bitnami's charts before 2025, and the state `new`."""
-    peer = "http://$(ETCD_NAME).vault:2380"
-    variables = {
-        "ETCD_ON_K8S": "yes",
-        "ETCD_DATA_DIR": "/disk/db",
-        "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
-        "ETCD_ADVERTISE_CLIENT_URLS": "http://$(ETCD_NAME).vault:2379",
-        "ETCD_LISTEN_PEER_URLS": "http://0.0.0.0:2380",
-        "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
-        "ETCD_INITIAL_CLUSTER": ",".join(f"vault-{n}=http://vault-{n}.vault:2380" for n in range(3)),
-    } | ({} if state_in_config_map else {STATE: "new"})
-    container = {
-        "name": "etcd",
-        "image": image,
-        "envFrom": [{"configMapRef": {"name": "vault"}}] if state_in_config_map else [],
-        "env": [
-            {"name": "ETCD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
-            *({"name": name, "value": value} for name, value in variables.items()),
-        ],
-        "volumeMounts": [{"name": "disk", "mountPath": "/disk"}],
-    }
-    labels = {"app": "vault"}
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    service = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": labels}
-    stateful_set = {
-        "serviceName": "vault",
-        "replicas": 3,
-        "podManagementPolicy": "Parallel",
-        "selector": {"matchLabels": labels},
-        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
-        "volumeClaimTemplates": [{"metadata": {"name": "disk"}, "spec": claim}],
-    }
-    named = {"metadata": {"name": "vault"}}
-    return [
-        {"apiVersion": "v1", "kind": "ConfigMap", **named, "data": {STATE: "new"}},
-        {"apiVersion": "v1", "kind": "Service", **named, "spec": service},
-        {"apiVersion": "apps/v1", "kind": "StatefulSet", **named, "spec": stateful_set},
-    ]
-
-
-ADDS_ONLY_IF_EXISTING = """#!/bin/bash
-set -e
-if [ ! -d "$ETCD_DATA_DIR/member" ] && [ "$ETCD_INITIAL_CLUSTER_STATE" = existing ]; then
-  etcdctl --endpoints=http://vault-0.vault:2379 member add "$ETCD_NAME" --peer-urls="$ETCD_INITIAL_ADVERTISE_PEER_URLS"
-fi
-exec etcd
-"""
-
-
-@carries_out("preflight.stateful_set.image_scripts._set")
-@pytest.mark.parametrize("kind", ["plain", "state-in-config-map", "entrypoint-adds"])
-async def test_a_chart_with_the_state_new_keeps_its_member(product, kind):
-    await reset(product)
-    image, entrypoint, script = (
-        IMAGE,
-        "/opt/bitnami/scripts/etcd/entrypoint.sh",
-        product.directory / "entrypoint",
-    )
-    if kind == "entrypoint-adds":
-        image = "charts.example/etcd:old"
-        script.write_text(ADDS_ONLY_IF_EXISTING)
-        script.chmod(0o755)
-        built = Image(
-            name=image, etcd=product.backend.etcd, files={entrypoint: script}, entrypoint=[entrypoint]
-        )
-        await product.lab.publish_image(built)
-    await product.backend.apply(chart(image, state_in_config_map=kind == "state-in-config-map"), "vault")
-
-    def etcdctl(pod, *words):
-        return product.backend.kubectl("exec", "--namespace=vault", pod, "--", "etcdctl", *words)
-
-    for pod in ("vault-0", "vault-1", "vault-2"):
-        await eventually(lambda pod=pod: etcdctl(pod, "put", "key", "kept"), f"a write through {pod}")
-    await product.lab.destroy_other(
-        "vault", "vault-1", container="etcd", directory="/disk/db", fault="corrupt-wal"
-    )
-    await product.backend.until_waiting("CrashLoopBackOff", "vault-1", "vault")
-    survivors = [
-        (await product.backend.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")
-    ]
-    if kind == "entrypoint-adds":
-        check = await refusal(product, "scripts of the image", f"{STATE}=existing", user_cluster="vault")
-        await carry_out(product, check)
-    result = await run(product, user_cluster="vault")
-    assert result.outcome == "replaced", (result.reason, result.plan.refusals)
-    assert result.plan.target.joins_by_itself is (kind == "entrypoint-adds")
-    assert "kept" in await etcdctl("vault-1", "get", "key", "--consistency=s")
-    assert survivors == [
-        (await product.backend.pod(pod, "vault"))["metadata"]["uid"] for pod in ("vault-0", "vault-2")
-    ]

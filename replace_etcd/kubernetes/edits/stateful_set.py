@@ -6,6 +6,7 @@
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
@@ -62,9 +63,10 @@ def way_to_roll_out(target: ReplacementTarget) -> WayOut:
 
 def flag_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
     """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value."""
+    operations = restore_hooks(target.flag, found)
     if flag_of(found, target) == target.flag.existing != target.flag.original:
-        return [replaced(target.flag.path, target.flag.original), replaced("/spec/updateStrategy", ON_DELETE)]
-    return []
+        operations.append(replaced(target.flag.path, target.flag.original))
+    return [*operations, replaced("/spec/updateStrategy", ON_DELETE)] if operations else []
 
 
 def strategy_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
@@ -85,6 +87,10 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
         raise PreconditionFailed(
             f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
             f" the updateStrategy {strategy}"
+        )
+    if suspend_hooks(target.flag, found):
+        raise PreconditionFailed(
+            "somebody put the preStop hook back into the pod template of the StatefulSet"
         )
     if target.template_digest and template_digest(found, target.flag) != target.template_digest:
         raise PreconditionFailed(

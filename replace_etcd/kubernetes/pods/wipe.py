@@ -41,14 +41,15 @@ def compact(script: str) -> str:
 
 # $1 data directory, $2 POD_UID, $3 run token, $4 inode of member/ ("" if there was none), $5 token of the attempt,
 # $6 directory of the log ("" if it is in the data directory), of which only the files of etcd are deleted,
-# $7 the mode, $8 the directory that keeps the old data ("" to delete the data)
+# $7 the mode, $8 the directory that keeps the old data ("" to delete the data),
+# $9 a file outside the data directory that is deleted, too ("" for none)
 WIPE = compact(
     rf"""
 set -eu
 export LC_ALL=C
-dir=$1 inode=$4 aside=.replaced-$5 log=${{6:-}} mode=${{7:-wipe}} old=${{8:-}}
+dir=$1 inode=$4 aside=.replaced-$5 log=${{6:-}} mode=${{7:-wipe}} old=${{8:-}} marker=${{9:-}}
 [ "${{POD_UID:-}}" = "$2" ] && [ "${{RUN_TOKEN:-}}" = "$3" ] || exit 21
-for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}"; do
+for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}" ${{marker:+"${{marker%/*}}"}}; do
   case $path in *..*) exit 24 ;; {DATA}|{DATA}/*) ;; *) exit 24 ;; esac
   # A path below a directory that this user cannot search would look as if it did not exist.
   while [ ! -e "$path" ] && [ ! -L "$path" ]; do path=${{path%/*}}; done
@@ -81,6 +82,7 @@ if [ "$mode" = try ]; then
       ! command -v unlink >/dev/null || tree -type d -exec unlink {{}} ';'
       tree ! -type d -exec rmdir {{}} +
       logs ! -type d -exec rmdir {{}} +
+      [ -z "$marker" ] || [ ! -f "$marker" ] || rmdir "$marker"
       [ -z "$old" ] || {{ mkdir "$old-$5" && rmdir "$old-$5"; }}
       # The failed etcd may still hold the lock, and then flock prints nothing.
       ! has_lock || (flock -n 9 9<"$db")
@@ -127,6 +129,7 @@ if {{ [ -e "$member" ] || [ -L "$member" ]; }} && ! mv "$member" "$dir/$aside"; 
   mv "$member" "$dir/$aside"
 fi
 logs -exec rm -f {{}} +
+[ -z "$marker" ] || rm -f "$marker"
 entries ! -type d -exec rm -f {{}} +
 entries ! -name member ! -name '.replaced-*' -exec sh -c 'mv "$1" "$2-$$" || rm -rf "$1"' sh {{}} "$dir/$aside" ';'
 exec 9<&-
@@ -151,7 +154,8 @@ def wipe_command(
     """Return the wipe command for a Pod that mounts the volume. `Mode.TRY` prints the inode of `member/`, if any."""
     old = old_data_directory(target) if target.keeps_old_data else ""
     arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
-    return ["/bin/sh", "-c", WIPE, "sh", *arguments]
+    marker = [posixpath.join(DATA, target.removal_marker)] if target.removal_marker else []
+    return ["/bin/sh", "-c", WIPE, "sh", *arguments, *marker]
 
 
 def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:

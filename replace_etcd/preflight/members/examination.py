@@ -17,7 +17,7 @@ from replace_etcd.diagnosis.collect import (
     raise_if_not_sent,
     refresh_pod,
 )
-from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
+from replace_etcd.diagnosis.evidence import Evidence, MajorityView, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.errors import Forbidden
@@ -136,7 +136,13 @@ async def _collect(state: PreflightState, health: ClusterHealth, locked: list[st
             return member
 
     members = await gather(*(evidence_of(name) for name in pod_names(state.stateful_set)))
-    return Evidence(state.stateful_set, list(members), now_of(cluster))
+    voters = [pod for pod, status in following.items() if not status.learner]
+    listed = None
+    if 0 < len(voters) < quorum(len(members)):  # the others may have left the cluster
+        answer = await answer_of(partial(Survivors(state.tools).members_by, state, voters[0]))
+        raise_if_not_sent([answer])
+        listed = answer.value
+    return Evidence(state.stateful_set, list(members), now_of(cluster), MajorityView(listed))
 
 
 def _worth_waiting(found: Examination, limits: WaitLimits, *, is_resumed: bool) -> tuple[float, str]:

@@ -4,8 +4,10 @@
 restarted and the flag must not be restored (docs/contract.md, Order of the steps, 7 and 8).
 """
 
+from replace_etcd.etcd.member_id_file import fill_command
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, widen_by_kubectl
+from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod, trial_pod_name
@@ -69,7 +71,7 @@ class Completion(Steps):
     def check_edit(self) -> Step:
         """Return the step that sets `existing` and `OnDelete` again, in case somebody reverted them."""
         flag = self.target.flag
-        commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)])]
+        commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE), *suspend_hooks(flag)])]
         if self.has_flag:
             edit = self.patch_template([tested(flag.path, flag.original), replaced(flag.path, flag.existing)])
             commands += self.make_copy()
@@ -255,10 +257,16 @@ class Completion(Steps):
             wait = f"until voter; do {promote}; sleep 1; done"
         return Step(
             f"Wait until the new member is one of {self.target.voters} started voters.",
-            [wait],
+            [wait, *self._fill_member_id_file()],
             explanation=f"{explanation} To watch it in another terminal:",
             aside=f"{self.kubectl} logs -f {self.replica}",
         )
+
+    def _fill_member_id_file(self) -> list[str]:
+        if not self.target.member_id_file:
+            return []
+        in_pod = f"{self.kubectl} exec {self.replica} -c {quote(self.target.container)}"
+        return [f'{in_pod} -- {command_line(fill_command(self.target))} "$(new_id)"']
 
     def restore_flag(self) -> list[Step]:
         """Return the steps that restore the flag under `OnDelete`, and then restart the pods that have `existing`."""
@@ -269,6 +277,7 @@ class Completion(Steps):
             tested(flag.path, flag.existing),
             replaced("/spec/updateStrategy", ON_DELETE),
             replaced(flag.path, flag.original),
+            *restore_hooks(flag),
         ]
         return [
             Step(
@@ -333,6 +342,8 @@ class CompletionByImage(Completion):
         return [*steps, *self.empty_directory(), self.free_node()]
 
     def check_edit(self) -> Step:
-        """Return the step that sets `OnDelete` again, in case somebody reverted it. The flag is not edited."""
+        """Return the step that sets `OnDelete` again, in case somebody reverted it, and the flag if it is edited."""
+        if self.has_flag:
+            return super().check_edit()
         commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)]), "wait_until observed"]
         return Step("Make sure that updateStrategy is OnDelete.", commands, needs_editable_objects=True)

@@ -1,5 +1,6 @@
 """The manual steps that roll back a replacement before the removal (docs/contract.md, Stop and resume, 2)."""
 
+from replace_etcd.kubernetes.edits.hooks import restore_hooks
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import is_below
 from replace_etcd.models.variants import ON_DELETE
@@ -27,7 +28,7 @@ class Rollback(Steps):
         )
         if not self.has_flag:
             return Step("Restore the update strategy.", self._restore_strategy(), needs_editable_objects=True)
-        restore = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
+        restore = [tested(flag.path, flag.existing), replaced(flag.path, flag.original), *restore_hooks(flag)]
         patch = self.patch_template([*restore, replaced("/spec/updateStrategy", ON_DELETE)])
         return Step(
             "Restore the flag, and then the update strategy.",

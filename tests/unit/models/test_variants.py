@@ -3,13 +3,17 @@
 import pytest
 
 from replace_etcd.models.request import PdbMode
-from replace_etcd.models.variants import ON_DELETE, AddedByImage, AddedByWorkflow
+from replace_etcd.models.variants import ON_DELETE, AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
 from tests.support.script import TARGET
 
 
-@pytest.mark.parametrize(("stored", "variant"), [(False, AddedByWorkflow), (True, AddedByImage)])
-def test_joining_follows_the_stored_boolean(stored: bool, variant: type) -> None:
-    assert isinstance(TARGET.model_copy(update={"joins_by_itself": stored}).joining, variant)
+@pytest.mark.parametrize(
+    ("stored", "original", "variant"),
+    [(False, "new", AddedByWorkflow), (True, "existing", AddedByImage), (True, "new", AddedByImageAfterEdit)],
+)
+def test_joining_follows_the_stored_boolean_and_the_flag(stored: bool, original: str, variant: type) -> None:
+    flag = TARGET.flag.model_copy(update={"original": original, "existing": "existing"})
+    assert type(TARGET.model_copy(update={"joins_by_itself": stored, "flag": flag}).joining) is variant
 
 
 def test_editable_objects_get_on_delete_and_the_requested_pdb_mode() -> None:

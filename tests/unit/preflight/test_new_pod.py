@@ -9,7 +9,6 @@ from replace_etcd.errors import Conflict, Forbidden, NotYet
 from replace_etcd.kubernetes.pods.image_trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
-from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.phase import Phase
@@ -290,48 +289,11 @@ def bitnami(cluster_state, **container):
     return planning(**{"command": None, "env": env, **container})
 
 
-@pytest.mark.parametrize(
-    ("cluster_state", "scripts", "joins_by_itself", "advised_value"),
-    [
-        ("new", "", False, None),
-        ("new", ACCEPTS_LISTED_MEMBER, False, None),
-        ("new", "etcdctl member add", False, "existing"),
-        ("existing", "etcdctl member add", True, None),
-        ("existing", "", False, None),
-        (None, "etcdctl member add", True, None),
-        (None, "", True, "new"),
-    ],
-)
-async def test_exactly_one_party_adds_the_member(cluster_state, scripts, joins_by_itself, advised_value):
-    state, cluster = bitnami(cluster_state)
-    cluster.files = scripts
-    assert not refuse_if_others_replace(state, state.stateful_set)
-    await check_image_scripts(state)
-    assert state.joins_by_itself is joins_by_itself
-    assert ("also adds the new one" in state.findings.checks[0].evidence) is not joins_by_itself
-    if advised_value:
-        assert f'"name":"{STATE}","value":"{advised_value}"' in only(state, Verdict.REFUSE).commands[0]
-    else:
-        assert not_ok(state) == []
-
-
 def test_state_existing_from_an_unfinished_run_does_not_mean_that_the_image_adds_the_member():
     state, _ = bitnami("existing")
     state.record = record(target=TARGET)
     refuse_if_others_replace(state, state.stateful_set)
     assert not state.joins_by_itself
-
-
-@pytest.mark.parametrize(
-    ("script", "refused"), [("etcdctl member remove $id", True), ("# member remove", False)]
-)
-async def test_a_prestop_script_is_read_in_a_survivor(script, refused):
-    state, cluster = planning(
-        lifecycle={"preStop": {"exec": {"command": ["/bin/sh", "-c", "/scripts/stop.sh"]}}}
-    )
-    cluster.files = script
-    await check_image_scripts(state)
-    assert state.findings.refused is refused
 
 
 def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
