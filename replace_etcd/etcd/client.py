@@ -4,7 +4,7 @@ import asyncio
 import shlex
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
 from replace_etcd.cluster import CommandResult
@@ -18,8 +18,8 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.batch import in_one_command, split_results
-from replace_etcd.etcd.client_pod import ClientPod, needs_client_pod
-from replace_etcd.etcd.command_results import error_message
+from replace_etcd.etcd.client_pod import ClientPod, TrialClient, needs_client_pod
+from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -44,6 +44,8 @@ BY_HAND_SECONDS = 8
 TURN_SECONDS = 1.0
 THROUGH_SECONDS = 2.0
 """The timeout for querying a member from another member's pod. After it, the member is queried in its own pod."""
+QUOTED_CHARACTERS = 380
+"""How much of a failed attempt as root is quoted, so that the denial after it fits into an error message."""
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
 """The prefetched results of one pod, keyed by the arguments of `etcdctl`."""
 
@@ -62,6 +64,15 @@ class Place(Protocol):
     @property
     def etcdctl(self) -> EtcdctlAccess | None:
         """How `etcdctl` reaches the member in its own pod; None for the files and endpoint of the vendor's runbook."""
+
+
+@runtime_checkable
+class PlaceInPreflight(Place, Protocol):
+    """A place that may have a client Pod although it has no target yet."""
+
+    @property
+    def trial_client(self) -> TrialClient | None:
+        """The preflight's client Pod; None if the preflight has not started one."""
 
 
 class EtcdClient:
@@ -85,19 +96,50 @@ class EtcdClient:
     ) -> CommandResult:
         """Run `etcdctl` in a pod, against that pod's member unless `endpoint` is given.
 
-        A command that needs root's credentials runs in the client Pod instead, if the target has a client Secret. The
-        exec goes through the API server (`replace_etcd/kubernetes/client/admin_cluster.py`).
+        A command that needs root's credentials runs in the client Pod instead, if the target has a client Secret. A
+        command that etcd denies is repeated there. So a member's silence is always observed from an etcd pod, and a
+        client Pod that is cut off from the members cannot make them look failed. The exec goes through the API server
+        (`replace_etcd/kubernetes/client/admin_cluster.py`).
         """
         limit = seconds or self._tools.settings.command_timeout_seconds
+        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
+            return await self._run_as_root(place, pod, arguments, endpoint, limit)
         access = self._access(place, arguments)
         command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
-        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
-            return await self._client_pod.execute(
-                place, command, arguments, seconds=limit + EXEC_MARGIN_SECONDS
-            )
-        return await self._tools.cluster.execute(
+        answer = await self._tools.cluster.execute(
             place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
         )
+        if not _needs_root(place, answer):
+            return answer
+        try:
+            as_root = await self._run_as_root(place, pod, arguments, endpoint, limit)
+        except NotSent:
+            raise
+        except ReplacementError as error:
+            as_root = CommandResult("", str(error), answer.exit_code)
+        if as_root.exit_code == 0:
+            return as_root
+        said = error_message(as_root.stderr)[-QUOTED_CHARACTERS:]
+        both = f"in the client Pod: {said}; in the etcd pod: {denial_in(answer.stderr)}"
+        return CommandResult("", both, as_root.exit_code)
+
+    async def _run_as_root(
+        self, place: Place, pod: str, arguments: list[str], endpoint: str | None, seconds: float
+    ) -> CommandResult:
+        """Run `etcdctl` in the target's client Pod, or in the preflight's."""
+
+        def command(access: EtcdctlAccess) -> list[str]:
+            return etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=seconds)
+
+        limit = seconds + EXEC_MARGIN_SECONDS
+        if trial := _trial_client(place):
+            return await self._tools.cluster.execute(
+                place.user_cluster, trial.pod, CONTAINER, command(trial.access), seconds=limit
+            )
+        if not isinstance(place, ReplacementTarget):
+            raise NotStarted("there is no client Pod")
+        access = access_in_client_pod(place, self._tools.settings)
+        return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
 
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
         """Return the `kubectl exec` command line with which a person does the same as `run`."""
@@ -142,7 +184,7 @@ class EtcdClient:
         known = self._known.get(pod, {}).pop(tuple(question), None)
         if isinstance(known, ReplacementError):
             raise known
-        if known is not None:
+        if known is not None and not _needs_root(place, known):
             return known
         async with self._turn(place, pod):
             return await self.run(place, pod, question, seconds=seconds)
@@ -274,6 +316,17 @@ class EtcdClient:
         """Return the alarms of the whole cluster, according to one pod's member."""
         answer = await self.ask(place, pod, ALARM_LIST)
         return parse_alarms(output_of("etcdctl alarm list", answer))
+
+
+def _trial_client(place: Place) -> TrialClient | None:
+    return place.trial_client if isinstance(place, PlaceInPreflight) else None
+
+
+def _needs_root(place: Place, answer: CommandResult) -> bool:
+    """Whether etcd has denied a command, and a client Pod can repeat the command as root."""
+    if answer.exit_code == 0 or not denial_in(answer.stderr):
+        return False
+    return bool(place.client_secret if isinstance(place, ReplacementTarget) else _trial_client(place))
 
 
 def output_of(command: str, answer: CommandResult) -> str:

@@ -9,6 +9,7 @@ change is sent after such a wait: the next attempt checks the record again.
 
 import time
 from contextlib import suppress
+from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
@@ -22,7 +23,7 @@ from replace_etcd.kubernetes.pods.client_pod import (
 )
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 60.0
@@ -32,14 +33,23 @@ MAX_WAIT_SECONDS = 5.0
 
 Together with the handshake of the exec, it is less than the lease that remains after `Attempt.check_before_change`.
 """
-NEEDS_NO_ROOT = (["endpoint", "status"], ["member", "list"], ["alarm", "list"])
+TRIED_WITHOUT_ROOT = (["endpoint", "status"], ["member", "list"], ["alarm", "list"])
+"""These commands run in the member's own pod first. Whether they need root depends on etcd's patch release."""
 READ_ONLY_COMMANDS = ("endpoint", "get", "user")
 """The read-only commands among those that need root."""
 
 
 def needs_client_pod(target: ReplacementTarget, arguments: list[str]) -> bool:
     """Whether this `etcdctl` command needs root's credentials, and only the client Pod has them."""
-    return bool(target.client_secret) and arguments[:2] not in NEEDS_NO_ROOT
+    return bool(target.client_secret) and arguments[:2] not in TRIED_WITHOUT_ROOT
+
+
+@dataclass(frozen=True)
+class TrialClient:
+    """A running client Pod that lasts for one preflight, which has no record that could own the usual client Pod."""
+
+    pod: str
+    access: EtcdctlAccess
 
 
 class ClientPod:
@@ -65,7 +75,8 @@ class ClientPod:
             raise (NotStarted if is_permanent else NotSent)(
                 f"etcdctl needs pod {self._name}: {error}"
             ) from error
-        if arguments[0] not in READ_ONLY_COMMANDS and time.monotonic() - began > MAX_WAIT_SECONDS:
+        is_read_only = arguments[0] in READ_ONLY_COMMANDS or arguments[:2] in TRIED_WITHOUT_ROOT
+        if not is_read_only and time.monotonic() - began > MAX_WAIT_SECONDS:
             raise NotSent(f"pod {self._name} had to start first; now the command can be sent")
         return await self._tools.cluster.execute(
             target.user_cluster, self._name, CONTAINER, command, seconds=seconds

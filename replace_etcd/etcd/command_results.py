@@ -1,7 +1,8 @@
 """Classifies the outcome of a command in a pod as ok, failed, not reachable or unknown, and keeps the error text.
 
 A member that does not answer a request may have failed. A refused exec, a bad certificate or a wrong option proves
-nothing about the member, and needs a different remedy. No check may confuse the two cases.
+nothing about the member, and needs a different remedy. A member that denies a request is alive. No check may confuse
+these cases.
 """
 
 import json
@@ -21,6 +22,11 @@ _NOT_REACHED = re.compile(
     r"|network is unreachable|broken pipe|\bEOF\b|code = Unavailable|no leader",
 )
 _NOT_ASKED = re.compile(r"x509|tls:|handshake|certificate|no such host|server misbehaving")
+_DENIED = re.compile(
+    r"\b(?:etcdserver|auth): (?:permission denied|user name is empty|user (?:name )?not found|invalid auth token"
+    r"|authentication failed|revision (?:of auth store|in header) is old)"
+)
+"""The errors of etcd's authentication. The prefix is `auth` where a release does not translate the error for gRPC."""
 _NO_CONTAINER = re.compile(r"container not found|container is not running|is not created or running")
 
 
@@ -29,7 +35,7 @@ class OutcomeKind(StrEnum):
 
     OK = "ok"
     FAILED = "failed"
-    """`etcdctl` or the API server refused the command, so the request never reached the member."""
+    """`etcdctl` or the API server refused the command, or the member denied the request."""
     NOT_REACHABLE = "not reachable"
     """The request was sent, and the member did not answer; or the member's container is not running."""
     UNKNOWN = "unknown"
@@ -49,14 +55,27 @@ class CommandOutcome(Generic[T]):
         return OutcomeKind.OK if self.error is None else kind_of(self.error)
 
     @property
+    def is_denied(self) -> bool:
+        """Whether the member answered by rejecting the identity of `etcdctl`."""
+        return isinstance(self.error, CommandFailed) and bool(denial_in(str(self.error)))
+
+    @property
     def words(self) -> str:
         """The error in the tool's own words, on one line; empty if the command succeeded."""
         return " ".join(str(self.error or "").split())
 
 
+def denial_in(text: str) -> str:
+    """Return etcd's error if the text shows that a member rejected the identity of `etcdctl`; otherwise ""."""
+    found = _DENIED.search(text)
+    return found[0] if found else ""
+
+
 def kind_of(error: ReplacementError) -> OutcomeKind:
     """Classify an error by what it proves about the member that the command was meant to query."""
     text = str(error)
+    if denial_in(text):  # the text may also describe a failed second attempt as root
+        return OutcomeKind.FAILED
     if _NO_CONTAINER.search(text):
         return OutcomeKind.NOT_REACHABLE
     if isinstance(error, CommandFailed):

@@ -20,6 +20,7 @@ MEMBER_LIST = ["member", "list", "-w", "json"]
 ALARM_LIST = ["alarm", "list", "-w", "json"]
 USER_LIST = ["user", "list"]
 LEARNERS_SINCE = (3, 4)
+NEWEST_TESTED = (3, 7)
 # These versions do not persist a promotion, which breaks an upgrade to 3.6: etcd issues 19557 and 20793.
 PROMOTION_NOT_PERSISTED = ((3, 5, 1), (3, 5, 19))
 # etcd's own list: https://etcd.io/docs/v3.5/op-guide/data_corruption/ and the notice on 3.5.0 to 3.5.2.
@@ -203,6 +204,11 @@ def joins_as_learner(version: str, wish: str) -> bool:
     number = version_tuple(version)
     first, last = PROMOTION_NOT_PERSISTED
     return number[:2] >= LEARNERS_SINCE and not first <= number <= last
+
+
+def is_newer_than_tested(version: str) -> bool:
+    """Whether this version belongs to a later minor release than the tests cover."""
+    return version_tuple(version)[:2] > NEWEST_TESTED
 
 
 def known_to_corrupt(version: str) -> bool:

@@ -87,6 +87,11 @@ class ClusterHealth:
         return ", ".join(f"{pod} ({answer.words})" for pod, answer in self.silent.items())
 
     @property
+    def denied(self) -> dict[str, str]:
+        """The error of each member that is alive but denies its status to `etcdctl`, by pod."""
+        return {pod: answer.words for pod, answer in self.silent.items() if answer.is_denied}
+
+    @property
     def healthy_voters(self) -> dict[str, MemberStatus]:
         """The statuses of the voters that have a leader and report no error, by pod."""
         return {pod: status for pod, status in self.statuses.items() if status.is_healthy_voter}

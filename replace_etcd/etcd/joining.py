@@ -166,7 +166,7 @@ async def promote(
 ) -> bool:
     """Promote the learner if etcd considers it in sync. Return whether the member is a voter now.
 
-    One survivor's member list is enough here, since a repeated promotion is harmless.
+    One survivor's member list is enough here, since a repeated promotion is harmless. Each call asks anew who leads.
     """
     member = find_member(await survivors.members_by_any(target), member_id)
     if not member.learner:
@@ -175,16 +175,17 @@ async def promote(
     if not member.started:
         progress.report(f"learner {member_id} is added; it has not started yet")
         return False
-    survivor = await survivors.status(target, target.survivors[0].pod)
+    survivor = await survivors.status_by_any(target)
     refusal = await _send_promotion(survivors, permit, target, member_id, survivor.leader_id)
     if not refusal:
         return True
+    progress.last_refusal = f"etcd refuses the promotion: {refusal}"
     learner = await answer_of(partial(survivors.status, target, target.replica))
     distance = f"learner {target.member_name} does not answer yet: it starts, or receives the snapshot"
     if learner.value is not None:
         distance = describe_lag(learner.value, survivor)
-        progress.see(learner.value.raft_applied_index)
-    progress.report(f"{distance}; etcd refuses the promotion: {refusal}")
+        progress.see_lag(_lag(learner.value, survivor))
+    progress.report(f"{distance}; {progress.last_refusal}")
     return False
 
 
@@ -218,14 +219,16 @@ async def serving_members(
         f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{trouble}"
     )
     if status.member_id != member_id or not status.is_healthy_voter:
-        progress.see(
-            status.raft_applied_index
-        )  # counts only until the member serves: then every write raises the index
+        progress.see_lag(_lag(status, await survivors.status_by_any(target)))
         return []
     return members if member.started and not member.learner else []
 
 
+def _lag(member: MemberStatus, survivor: MemberStatus) -> int:
+    return max(0, survivor.raft_index - member.raft_applied_index)
+
+
 def describe_lag(learner: MemberStatus, survivor: MemberStatus) -> str:
     """Describe how many raft entries the learner is behind."""
-    behind = max(0, survivor.raft_index - learner.raft_applied_index)
+    behind = _lag(learner, survivor)
     return f"learner at raft index {learner.raft_applied_index} of {survivor.raft_index}, {behind} behind"

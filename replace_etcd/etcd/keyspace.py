@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
+from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import HashKv, parse_hash
 from replace_etcd.runtime.gather import gather
 
@@ -22,19 +23,22 @@ async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -
 
 async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
     """Return the members' hashes at one revision, by pod; `NotYet` if no comparable hashes can be read in time."""
+    why = ""
     try:
         async with asyncio.timeout(HASH_SECONDS):
             for _ in range(HASH_TRIES):
-                if hashes := await _comparable_hashes(etcd, place, pods):
-                    return hashes
+                try:
+                    return await _comparable_hashes(etcd, place, pods)
+                except NotYet as error:
+                    why = str(error)
                 await asyncio.sleep(HASH_PAUSE_SECONDS)
     except TimeoutError:
         raise NotYet(f"hashkv of {', '.join(pods)} takes more than {HASH_SECONDS:.0f} s") from None
-    raise NotYet(f"hashkv of {', '.join(pods)} could not be compared at one revision")
+    raise NotYet(f"hashkv of {', '.join(pods)} could not be compared at one revision: {why}")
 
 
 async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
-    """Return the hashes by pod, or an empty dict unless they have the same revision and compact revision.
+    """Return the hashes by pod; `NotYet` unless they have the same revision and compact revision.
 
     https://etcd.io/docs/v3.5/op-guide/data_corruption/
     """
@@ -43,25 +47,31 @@ async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]
     # once.
     newest = await etcd.ask(place, first, NEWEST_HASH)
     own = parse_hash(output_of("etcdctl endpoint hashkv", newest))
-
-    async def of_others(question: list[str]) -> dict[str, HashKv]:
-        answers = await gather(*(etcd.ask(place, pod, question) for pod in others))
-        if any(answer.exit_code != 0 for answer in answers):
-            return {}
-        hashes = {pod: parse_hash(answer.stdout) for pod, answer in zip(others, answers, strict=True)}
-        is_comparable = all(each.compact_revision == own.compact_revision for each in hashes.values())
-        return {first: own} | hashes if is_comparable else {}
-
-    if own.compact_revision != own.revision:
-        return await of_others(hash_at_revision_of(newest))
-    # The newest revision is compacted, and etcd hashes a compacted revision only if no revision is asked for.
-    hashes = await of_others(NEWEST_HASH)
-    return hashes if all(each.revision == own.revision for each in hashes.values()) else {}
+    question = hash_at_revision_of(newest)
+    hashes = {first: own}
+    for pod, answer in zip(
+        others, await gather(*(etcd.ask(place, pod, question) for pod in others)), strict=True
+    ):
+        if answer.exit_code != 0:
+            raise NotYet(f"{pod}: {error_message(answer.stderr)}")
+        other = hashes[pod] = parse_hash(answer.stdout)
+        if other.compact_revision != own.compact_revision:
+            raise NotYet(f"{first} is compacted at {own.compact_revision}, {pod} at {other.compact_revision}")
+        if question == NEWEST_HASH and other.revision != own.revision:
+            raise NotYet(f"{first} is at revision {own.revision}, {pod} at {other.revision}")
+    return hashes
 
 
 def hash_at_revision_of(newest: CommandResult) -> list[str]:
-    """Return the `etcdctl` arguments that compute a hash at the same revision as the result `newest`."""
-    return ["endpoint", "hashkv", f"--rev={parse_hash(newest.stdout).revision}", "-w", "json"]
+    """Return the `etcdctl` arguments that compute a hash at the same revision as the result `newest`.
+
+    `--rev` cannot name the revision of a compaction: older releases refuse it, and newer releases return the hash that
+    they stored before that compaction.
+    """
+    own = parse_hash(newest.stdout)
+    if own.compact_revision == own.revision:
+        return NEWEST_HASH
+    return ["endpoint", "hashkv", f"--rev={own.revision}", "-w", "json"]
 
 
 def difference_of(hashes: dict[str, HashKv]) -> str:

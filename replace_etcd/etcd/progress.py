@@ -1,6 +1,7 @@
 """Polls for a condition in etcd, which offers no watch for it, and gives up only when progress stops."""
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable
 
@@ -37,8 +38,11 @@ class Progress:
     def __init__(self, what: str, seconds: float) -> None:
         self._what, self._seconds = what, seconds
         self._seen: set[object] = set()
+        self._least_lag = math.inf
         self._since = time.monotonic()
         self.last_report = "no state was observed yet"
+        self.last_refusal = ""
+        """The last refusal of the awaited change. A timeout quotes it, whatever was reported afterwards."""
 
     def report(self, text: str) -> None:
         """Report the current state. If the wait times out, the last report is given as the reason."""
@@ -46,15 +50,21 @@ class Progress:
         report_progress(text)
 
     def see(self, sign: object) -> None:
-        """Note an observed value, such as a raft index. A value that was not seen before counts as progress."""
+        """Note an observed value, such as a stage. A value that was not seen before counts as progress."""
         if sign is not None and sign not in self._seen:
             self._seen.add(sign)
             self._since = time.monotonic()
 
+    def see_lag(self, entries: int) -> None:
+        """Note how many raft entries a member is behind. Only a new minimum is progress, as writes raise any index."""
+        if entries < self._least_lag:
+            self._least_lag, self._since = entries, time.monotonic()
+
     def must_be_progressing(self, why: str) -> None:
         """Raise `NoProgress` if there has been no progress for too long."""
         if time.monotonic() - self._since > self._seconds:
-            raise NoProgress(f"{self._what}: no progress for {self._seconds:.0f} s; {why}")
+            refusal = "" if self.last_refusal in why else f"; {self.last_refusal}"
+            raise NoProgress(f"{self._what}: no progress for {self._seconds:.0f} s; {why}{refusal}")
 
 
 Reached = Callable[[Progress], Awaitable[bool]]

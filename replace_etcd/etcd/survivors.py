@@ -8,6 +8,7 @@ import asyncio
 import math
 import time
 from datetime import datetime
+from functools import partial
 
 from replace_etcd.cluster import Object
 from replace_etcd.errors import (
@@ -19,12 +20,14 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
+from replace_etcd.etcd.command_results import answer_of, denial_in
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
     MEMBER_LIST,
     NOBODY,
     Alarm,
+    MemberStatus,
     parse_alarms,
     parse_members,
 )
@@ -60,12 +63,20 @@ class Survivors(EtcdClient):
         """Return one survivor's member list. Use it only where an outdated list does no harm."""
         return parse_members(output_of("etcdctl member list", await self.run_in_any(target, MEMBER_LIST)))
 
+    async def status_by_any(self, target: ReplacementTarget) -> MemberStatus:
+        """Return the status of the first survivor that gives one; if none does, raise the last survivor's error."""
+        *others, last = pods_of_survivors(target)
+        for pod in others:
+            if status := (await answer_of(partial(self.status, target, pod))).value:
+                return status
+        return await self.status(target, last)
+
     async def alarms(self, target: ReplacementTarget) -> list[Alarm]:
         """Return the alarms of the whole cluster, according to one survivor."""
         return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(target, ALARM_LIST)))
 
     async def may_serve(self, place: Place, pod: Object) -> bool:
-        """Whether the pod's member may be serving: it answers, or its container runs and cannot be queried.
+        """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.
 
         Raises `NotSent` if the worker could not send the request, which proves nothing about the member.
         """
@@ -74,8 +85,8 @@ class Survivors(EtcdClient):
         for _ in range(STATUS_TRIES):
             try:
                 await self.status(place, pod["metadata"]["name"])
-            except CommandFailed:
-                return False
+            except CommandFailed as error:
+                return bool(denial_in(str(error)))
             except NotSent:
                 raise
             except ReplacementError as error:
@@ -86,11 +97,16 @@ class Survivors(EtcdClient):
         return True
 
     async def answers(self, target: ReplacementTarget, survivor: Survivor, *, seconds: float) -> bool:
-        """Whether the failed member answers a probe from this survivor. A dead member costs the whole timeout."""
+        """Whether the failed member answers a probe from this survivor. A denial is an answer.
+
+        A dead member costs the whole timeout.
+        """
         for url in target.client_urls:
             try:
                 status = await self.status(target, survivor.pod, endpoint=url, seconds=seconds)
-            except CommandFailed:
+            except CommandFailed as error:
+                if denial_in(str(error)):
+                    return True
                 continue
             if status.member_id == target.member_id:  # an advertised 127.0.0.1 is the survivor itself
                 return True

@@ -1,15 +1,18 @@
-"""The learner is promoted as soon as it first answers, without polling."""
+"""The learner is promoted at the leader as soon as it answers, and a promotion that stays refused ends the wait."""
 
+from functools import partial
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import RecordGone
-from replace_etcd.etcd import joining
+from replace_etcd.errors import NoProgress, NotYet, RecordGone
+from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.models.plan import Member
 from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import ScriptedEtcd, status_of
 
 PROMOTION = ["kube-etcd-1 endpoint status", "promote b"]
 
@@ -56,3 +59,72 @@ async def test_nothing_is_sent_without_the_record():
     with pytest.raises(RecordGone):
         await etcd.promote()
     assert etcd.asked == PROMOTION[:1]
+
+
+class UnderWrites:
+    """Survivors that refuse every promotion, while each poll takes a second and raises all raft indexes."""
+
+    def __init__(self, lags):
+        self.lags, self.now, self.sent_to = iter(lags), 0, []
+        self.leaders = [each.member_id for each in TARGET.survivors]
+
+    async def members_by_any(self, _target):
+        return [Member(id="b", name="kube-etcd-1", peer_urls=[], learner=True)]
+
+    async def agreed_members(self, target, _pods):
+        return await self.members_by_any(target)
+
+    async def prefetch_through(self, *_, **__):
+        return self
+
+    async def status_by_any(self, _target):
+        leader = self.leaders[self.now % 2]
+        return status_of("a0", 0, 1000 * (self.now + 1)).model_copy(update={"leader_id": leader})
+
+    async def status(self, _target, _pod):
+        index = 1000 * (self.now + 1) - next(self.lags)
+        return status_of("b", index, index).model_copy(update={"learner": True})
+
+    async def run_in_any(self, _target, _arguments, *, turn):
+        self.sent_to.append(turn)
+        return CommandResult("", "Error: etcdserver: request timed out", 1)
+
+    async def wait(self, reached, monkeypatch):
+        async def tick(_seconds):
+            self.now += 1
+
+        monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=lambda: self.now))
+        monkeypatch.setattr(progress, "asyncio", SimpleNamespace(sleep=tick))
+        monkeypatch.setattr(progress, "report_progress", lambda _: None)
+        with pytest.raises(NoProgress) as raised:
+            await progress.wait_until(reached, "learner b", tools=ScriptedEtcd().tools(), seconds=3)
+        return str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("lags", "seconds"),
+    [([0] * 9, 4), ([5, 9, 6, 8, 7, 10, 11], 4), ([900, 700, 500, 300, 100, 0, 0, 0, 0, 0], 9)],
+    ids=["in sync", "always behind", "catching up"],
+)
+async def test_refused_promotion_ends_the_wait_once_the_learner_comes_no_closer(lags, seconds, monkeypatch):
+    etcd = UnderWrites(lags)
+    said = await etcd.wait(partial(joining.promote, etcd, AsyncMock(), TARGET, "b"), monkeypatch)
+    assert etcd.now == seconds
+    assert said.count("etcd refuses the promotion: Error: etcdserver: request timed out") == 1
+    assert etcd.sent_to[:4] == [0, 1, 0, 1], "each promotion goes to the leader of the moment"
+
+
+async def test_refusal_is_quoted_although_a_diagnosis_has_replaced_the_report(monkeypatch):
+    etcd = UnderWrites([0] * 9)
+
+    async def diagnosed(state):
+        await joining.promote(etcd, AsyncMock(), TARGET, "b", state)
+        raise NotYet("kube-etcd-1 has a slow disk")
+
+    assert "slow disk; etcd refuses the promotion: Error" in await etcd.wait(diagnosed, monkeypatch)
+
+
+async def test_writes_are_no_progress_of_a_member_that_never_becomes_a_healthy_voter(monkeypatch):
+    etcd = UnderWrites([0] * 9)
+    said = await etcd.wait(partial(joining.serving_members, etcd, TARGET, "b"), monkeypatch)
+    assert (etcd.now, "it is a learner" in said) == (4, True)
