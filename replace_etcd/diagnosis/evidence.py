@@ -75,6 +75,11 @@ class MemberEvidence:
         return "running" in (self.container_status.get("state") or {})
 
     @property
+    def denies_status(self) -> bool:
+        """Whether the member answered by rejecting the identity of `etcdctl`, which shows that its process serves."""
+        return self.answer is not None and self.answer.is_denied
+
+    @property
     def could_not_be_asked(self) -> bool:
         """Whether the member may be healthy although it gave no status, for example because the exec was refused."""
         may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
@@ -82,7 +87,7 @@ class MemberEvidence:
             OutcomeKind.OK,
             OutcomeKind.NOT_REACHABLE,
         )
-        return may_run and (self.is_database_locked or not was_asked)
+        return self.denies_status or (may_run and (self.is_database_locked or not was_asked))
 
     @property
     def unfinished_init_container(self) -> Object:

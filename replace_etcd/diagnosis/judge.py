@@ -71,6 +71,17 @@ def _why_failed(
         return Finding(Cause.NOT_PROMOTED, "is a learner that was not promoted") if status.learner else None
     if _is_ready_and_unasked(member):
         return None
+    if (
+        member.answer and member.denies_status
+    ):  # its log may warn of the failed member, which is not its problem
+        said = quoted(member.answer.words)
+        return Finding(Cause.NOT_ASKED, f"runs, but denies its status to etcdctl ({said})")
+    return _why_without_answer(member, evidence, following)
+
+
+def _why_without_answer(
+    member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]
+) -> Finding:
     finding = why_not_started(member) or _why_started_member_is_silent(member, evidence)
     # A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member.
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)

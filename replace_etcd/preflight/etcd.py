@@ -8,14 +8,14 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.diagnosis.remedies import REMEDIES
 from replace_etcd.errors import CommandFailed
-from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, prefetch_with_hashes
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS, Survivors, container_runs
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.preflight.credentials.certificates import check_certificates
-from replace_etcd.preflight.credentials.etcd_access import refuse_without_leader, require_majority
+from replace_etcd.preflight.credentials.etcd_access import refuse_without_leader, require_majority, way_out
 from replace_etcd.preflight.members.cause import check_cause, refuse_if_no_member_is_the_cause
 from replace_etcd.preflight.members.examination import Examination, WaitLimits, examine
 from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
@@ -27,12 +27,13 @@ from replace_etcd.preflight.members.survivors import (
     check_hashes,
     check_snapshot,
     check_statuses,
-    check_versions,
     may_administer,
 )
+from replace_etcd.preflight.members.version import check_etcd_version
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.missing_pods import refuse_missing_pods, wait_for_missing_pods
 from replace_etcd.preflight.storage.new_volume import is_volume_lost
+from replace_etcd.preflight.trial_client import start_trial_client
 from replace_etcd.runtime.gather import gather
 
 ANSWER_SECONDS = 5
@@ -57,10 +58,13 @@ async def check_etcd(state: PreflightState) -> None:
     )
     state.etcdctl, *_ = accesses(state.etcd_container, state.tools.settings, state.namespace)
     _, found = await gather(
-        check_certificates(state), examine(state, limits, is_resumed=state.record is not None)
+        check_certificates(state),
+        examine(state, limits, is_resumed=state.record is not None, on_denial=start_trial_client),
     )
     state.evidence, state.diagnosis = found.evidence, diagnose(found.evidence)
     state.statuses = largest_group_with_leader(found.health.statuses)
+    if not state.findings.may_go_on and state.diagnosis.cure is not Cure.RESTORE:  # nobody can ask as root
+        return
     if (
         _refuse_locked_database(state, found)
         or not await require_majority(state, found.health)
@@ -111,14 +115,13 @@ async def _list_members(state: PreflightState) -> bool:
     etcd = state.etcd = await prefetch_with_hashes(Survivors(state.tools), state, questions)
     try:
         lists = await gather(*(etcd.members_by(state, pod) for pod in voting))
-    except CommandFailed:
+    except CommandFailed as error:
         health = ClusterHealth(state.statuses)
+        if denial_in(str(error)):
+            state.findings.refuse("authentication", str(error), way_out([str(error)]), fatal=True)
+            return False
         if health.leader is None:  # `member list` needs a quorum of all listed members
             refuse_without_leader(state, health)
-            return False
-        # With authentication on, etcd 3.6 and recent 3.5 releases refuse `member list` as well.
-        if not await may_administer(state, etcd, voting[0]):
-            state.findings.may_go_on = False
             return False
         raise
     state.members = lists[0]
@@ -168,6 +171,10 @@ async def _ask_from_a_survivor(state: PreflightState) -> None:
         try:
             status = await survivors.status(state, state.survivors[0].pod, endpoint=url, seconds=seconds)
         except CommandFailed as error:
+            if denial_in(str(error)):
+                evidence = f"{url} answers, but denies its status: {error}"
+                state.findings.refuse(SILENT, evidence, way_out([str(error)]))
+                return
             if state.cause is Cause.NOT_ASKED:
                 _diagnose_again(state, CommandOutcome(error=error))
             continue
@@ -194,7 +201,7 @@ async def check_survivors(state: PreflightState) -> None:
     alarms = state.evidence.majority.alarms if state.evidence else None
     check_statuses(state)
     check_alarms(state, await etcd.alarms_by(state, first) if alarms is None else alarms)
-    check_versions(state)
+    check_etcd_version(state.statuses.values(), state.findings)
     if await may_administer(state, etcd, first):
         await check_hashes(state, etcd)
     check_snapshot(state)

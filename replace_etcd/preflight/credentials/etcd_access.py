@@ -8,12 +8,18 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.judge import NO_QUORUM as NO_QUORUM  # noqa: PLC0414 - other checks give this advice, too
-from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
+from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
-from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access, without_env
+from replace_etcd.kubernetes.shapes.etcdctl_access import (
+    ROOT_PASSWORD,
+    accesses,
+    credentials_of,
+    documented_access,
+    without_env,
+)
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.state import PreflightState
@@ -21,6 +27,16 @@ from replace_etcd.settings import Settings
 
 FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
 NO_ENV, NO_SHELL = '"env": executable file not found', '"sh": executable file not found'
+LOGIN_FAILED = "authentication failed"
+WRONG_PASSWORD = (
+    "the password of the etcd user differs from the password in the etcd pods: change the user's password to"  # noqa: S105
+    " match with `etcdctl user passwd`, because a corrected Secret reaches a pod only when the pod restarts"
+)
+NEEDS_ROOT = (
+    "the members run, and this says nothing about their quorum: authentication is on, and the etcd pods lack"
+    " credentials that etcd accepts. `replace-etcd start` asks as root from a client Pod, which must be able to reach"
+    " the members; REPLACE_ETCD_CLIENT_SECRET names root's Secret"
+)
 # Pairs of an error text and its remedy. The first match wins.
 WAYS_OUT = (
     (
@@ -28,11 +44,6 @@ WAYS_OUT = (
         "etcdctl rejects a flag that is also set as an ETCDCTL_* variable, and this image has neither env nor sh to"
         " unset the variables. The running pods keep their variables, and must not be restarted while a member is"
         " down: replace the member by hand (docs/runbook.md), and remove the variables once every member is healthy",
-    ),
-    (
-        "authentication failed",
-        "the password of the etcd user differs from the password in the etcd pods: change the user's password to"
-        " match with `etcdctl user passwd`, because a corrected Secret reaches a pod only when the pod restarts",
     ),
     (
         "cannot get resource",
@@ -87,21 +98,46 @@ async def try_other_accesses(
     """If no member answered, try the container's other endpoints and certificates, and store the options that work.
 
     A server certificate may name only the pod, etcd may listen only on the pod's address, and the image may lack `env`.
+    Options at which the members deny their status do reach the members, so only other identities are tried then.
     """
     running = [pod for pod in health.silent if container_runs(state.pods[pod], state.container)]
     if health.statuses or not running:
         return health
-    said = "\n".join(answer.words for answer in health.silent.values())
-    for access in other_accesses(state.etcd_container, state.tools.settings, state.namespace, said):
+
+    async def ask(access: EtcdctlAccess, pods: Collection[str]) -> ClusterHealth:
         place = ReachedBy(state.user_cluster, state.container, access)
-        found = await read_statuses(survivors, place, running, seconds=seconds)
+        found = await read_statuses(survivors, place, pods, seconds=seconds)
+        silent = health.silent | found.silent
+        return replace(
+            found, silent={pod: answer for pod, answer in silent.items() if pod not in found.statuses}
+        )
+
+    if not health.denied:
+        said = "\n".join(answer.words for answer in health.silent.values())
+        for access in other_accesses(state.etcd_container, state.tools.settings, state.namespace, said):
+            found = await ask(access, running)
+            if found.statuses or found.denied:
+                state.etcdctl, health = access, found
+                break
+    for access in _other_identities(state) if health.denied and not health.statuses else ():
+        found = await ask(access, health.denied)
         if found.statuses:
             state.etcdctl = access
-            silent = {pod: found.silent.get(pod, answer) for pod, answer in health.silent.items()}
-            return replace(
-                found, silent={pod: answer for pod, answer in silent.items() if pod not in found.statuses}
-            )
+            return found
     return health
+
+
+def _other_identities(state: PreflightState) -> list[EtcdctlAccess]:
+    """Return the current options with each other identity of the container: root's password, or another certificate."""
+    container, settings = state.etcd_container, state.tools.settings
+    current = state.etcdctl or documented_access(settings)
+    has_password = any(each["name"] in ROOT_PASSWORD for each in credentials_of(container))
+    changes: list[Object] = (
+        [{"logs_in_as_root": True}] if has_password and not current.logs_in_as_root else []
+    )
+    keys = {access.cert: access.key for access in accesses(container, settings, state.namespace)}
+    changes += [{"cert": cert, "key": key} for cert, key in keys.items() if cert != current.cert]
+    return [current.model_copy(update=change) for change in changes]
 
 
 def other_accesses(container: Object, settings: Settings, namespace: str, said: str) -> list[EtcdctlAccess]:
@@ -134,7 +170,11 @@ async def require_majority(state: PreflightState, health: ClusterHealth) -> bool
     if diagnosis and diagnosis.cure is Cure.RESTORE and answering >= quorum(voters):
         refuse_without_leader(state, health)
     elif diagnosis and diagnosis.cure is Cure.RESTORE:
-        evidence += f", so the quorum is lost; no answer from {health.why_silent or 'the missing pods'}"
+        down = replace(
+            health, silent={pod: each for pod, each in health.silent.items() if not each.is_denied}
+        )
+        evidence = f"{answering + len(health.denied)} of {voters} members answer, so the quorum is lost"
+        evidence += f"; no answer from {down.why_silent or 'the missing pods'}"
         state.findings.refuse(
             "exactly one failed member", evidence, diagnosis.way_out or NO_QUORUM, fatal=True
         )
@@ -168,10 +208,13 @@ def refuse_without_leader(state: PreflightState, health: ClusterHealth) -> None:
 
 
 def _is_down(state: PreflightState, pod: str, answer: CommandOutcome[MemberStatus]) -> bool:
-    return answer.kind is OutcomeKind.NOT_REACHABLE or not container_runs(state.pods[pod], state.container)
+    is_stopped = not (answer.is_denied or container_runs(state.pods[pod], state.container))
+    return answer.kind is OutcomeKind.NOT_REACHABLE or is_stopped
 
 
 def way_out(said: Collection[str]) -> str:
     """Return the remedy for the first known error among these messages of etcdctl or the API server."""
     text = "\n".join(said)
+    if denial_in(text):
+        return WRONG_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
     return next((each for sign, each in WAYS_OUT if sign in text), DEFAULT_REMEDY)

@@ -1,7 +1,7 @@
 """Preflight: plans a client Pod with root's credentials, if etcd requires authentication and its pods lack them.
 
-The preflight changes nothing, so the client Pod is only planned here. The members' status, the member list and the
-alarms can be read without root (observed on 3.5.1, 3.5.35 and 3.6.16).
+The client Pod is only planned here. If etcd even denies the members' status, `preflight/trial_client.py` starts such
+a Pod for the preflight.
 
 Permission to start a replacement must not allow mounting an arbitrary Secret, so the request can only choose among the
 Secrets that the settings allow.
@@ -37,22 +37,29 @@ def check_client_secret(state: PreflightState) -> None:
         state.findings.refuse("client Secret", evidence, way_out)
 
 
-def plan_client_pod(state: PreflightState) -> str:
-    """Choose the client Pod's Secret and endpoint; return "" on success, otherwise the remedy.
+def choose_client_secret(state: PreflightState) -> str:
+    """Choose the client Pod's Secret; return "" on success, otherwise the remedy.
 
     The Secret comes from the request, the settings or a known product.
     """
-    allowed, endpoint = _allowed_secrets(state), endpoint_of_each(state.survivors)
+    allowed = _allowed_secrets(state)
     secret = state.request.client_secret or _default_secret(state)
-    if not endpoint:
-        return NO_ENDPOINT
     if secret not in allowed:
         return (
             f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
             if allowed
             else ASK_FOR_SECRET
         )
-    state.client_secret, state.client_password_key, state.client_endpoint = secret, allowed[secret], endpoint
+    state.client_secret, state.client_password_key = secret, allowed[secret]
+    return ""
+
+
+def plan_client_pod(state: PreflightState) -> str:
+    """Choose the client Pod's Secret and endpoint; return "" on success, otherwise the remedy."""
+    endpoint = endpoint_of_each(state.survivors)
+    if way_out := choose_client_secret(state) if endpoint else NO_ENDPOINT:
+        return way_out
+    state.client_endpoint, secret = endpoint, state.client_secret
     evidence = (
         f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {secret} will"
         " administer etcd, and will compare the survivors' hashkv before the member is removed"
@@ -92,7 +99,7 @@ def _name_and_key(state: PreflightState, entry: str) -> tuple[str, str]:
 async def choose_client_endpoint(state: PreflightState) -> None:
     """If the members advertise several client URLs, choose the first at which one survivor reaches another."""
     patterns = _client_url_patterns(state.survivors)
-    if not state.client_secret or len(patterns) < 2:
+    if not state.client_secret or state.trial_client or len(patterns) < 2:
         return
     asking, asked = state.survivors[0], state.survivors[-1]
     failures = []

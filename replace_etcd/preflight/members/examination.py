@@ -6,6 +6,7 @@ members are queried again until the diagnosis is conclusive, or until the caller
 
 import asyncio
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -60,15 +61,27 @@ class Examination:
     """The pods whose members answer `member list` but not `endpoint status`, as during a defragmentation."""
 
 
-async def examine(state: PreflightState, limits: WaitLimits, *, is_resumed: bool = False) -> Examination:
+async def examine(
+    state: PreflightState,
+    limits: WaitLimits,
+    *,
+    is_resumed: bool = False,
+    on_denial: Callable[[PreflightState, ClusterHealth], Awaitable[None]] | None = None,
+) -> Examination:
     """Query the members repeatedly, until more waiting would not change the diagnosis.
 
     With `is_resumed`, the failed replica is not waited for, because the replacement itself stopped or started its pod.
+    `on_denial` is called once if a member denies its status, to provide a client Pod for the further queries.
     """
     survivors, begun = Survivors(state.tools), time.monotonic()
     health = await try_other_accesses(state, survivors, await _ask(state, survivors, limits), limits.answer)
     is_first = True
     while True:
+        if health.denied and on_denial:
+            await on_denial(state, health)
+            on_denial, begun = None, time.monotonic()
+            if state.trial_client:
+                health = await _ask(state, survivors, limits)
         health, locked = await _ask_silent_again(state, survivors, health, limits)
         found = Examination(health, await _collect(state, health, locked), locked)
         limit, awaited = _worth_waiting(found, limits, is_resumed=is_resumed)
@@ -97,9 +110,13 @@ async def _ask_silent_again(
 
     Returns the updated health, and the pods whose database is locked. A defragmentation locks the database: `endpoint
     status`, `get`, `hashkv` and `alarm list` block until it ends, but `member list` does not (observed on 3.5.1 and
-    3.6.16). A container that is not running holds no lock.
+    3.6.16). A container that is not running holds no lock, and a member that denies its status is not blocked.
     """
-    running = [pod for pod in health.silent if container_runs(state.pods[pod], state.container)]
+    running = [
+        pod
+        for pod in health.silent
+        if pod not in health.denied and container_runs(state.pods[pod], state.container)
+    ]
     if not running or not limits.slow_answer:
         return health, []
     asked = (partial(survivors.members_by, state, pod, seconds=limits.answer) for pod in running)
@@ -109,8 +126,11 @@ async def _ask_silent_again(
     )
     raise_if_not_sent([*second.silent.values(), *lists])
     silent = {pod: answer for pod, answer in health.silent.items() if pod not in second.statuses}
+    silent |= {pod: second.silent[pod] for pod in second.denied}
     locked = [
-        pod for pod, answer in zip(running, lists, strict=True) if answer.value is not None and pod in silent
+        pod
+        for pod, answer in zip(running, lists, strict=True)
+        if answer.value is not None and pod in silent and pod not in second.denied
     ]
     return ClusterHealth(dict(sorted((health.statuses | second.statuses).items())), silent), locked
 
@@ -149,6 +169,8 @@ def _worth_waiting(found: Examination, limits: WaitLimits, *, is_resumed: bool) 
     members = {member.name: member for member in found.evidence.members}
     diagnosis, following = diagnose(found.evidence), largest_group_with_leader(found.health.statuses)
     if len(following) < quorum(len(members)):
+        if found.health.denied and diagnosis.cure is Cure.UNKNOWN:
+            return 0.0, ""
         may_answer = any(members[pod].is_running for pod in found.health.silent if pod in members)
         return limits.start if may_answer else limits.election, "a majority that follows one leader"
     if replace(found.health, statuses=following).leader is None:

@@ -1,22 +1,19 @@
 """Preflight: checks that the survivors keep the quorum without the failed member, and that they have the same data."""
 
-import re
-
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import error_message
-from replace_etcd.etcd.etcdctl import CORRUPT, USER_LIST, Alarm, known_to_corrupt
+from replace_etcd.etcd.command_results import denial_in, error_message
+from replace_etcd.etcd.etcdctl import CORRUPT, USER_LIST, Alarm
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.etcd_access import NO_QUORUM
-from replace_etcd.preflight.credentials.root_identity import plan_client_pod
+from replace_etcd.preflight.credentials.root_identity import ASK_FOR_SECRET, plan_client_pod
 from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.snapshot.on_worker import worker_side
 
-REFUSED_BY_ETCD = re.compile(r"permission denied|auth|user name", re.IGNORECASE)
 NO_ANSWER = "find out why these members report their status but fail this command, then start again"
 
 
@@ -33,7 +30,7 @@ def check_statuses(state: PreflightState) -> None:
         "no learner",
         not learners,
         said,
-        WayOut(sentence="promote the learner, or remove it", commands=commands),
+        WayOut(sentence="promote the learner at the leader, or remove it", commands=commands),
     )
     said = f"leader: {survivors.followed}"
     is_led = answering.leader is not None or (
@@ -92,32 +89,28 @@ def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
     return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=state.is_proved_wrong)
 
 
-def check_versions(state: PreflightState) -> None:
-    """Warn if the members run an etcd release that is known to corrupt data when the process is killed."""
-    versions = ClusterHealth(state.statuses).versions
-    said = f"etcd {', '.join(versions)}"
-    if any(known_to_corrupt(version) for version in versions):
-        way_out = "upgrade etcd after the replacement"
-        state.findings.warn("version", f"{said} is known to corrupt data when killed", way_out)
-    else:
-        state.findings.ok("version", said)
-
-
 async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str) -> bool:
-    """Return whether etcdctl in the etcd pods may administer etcd; if not, plan a client Pod or refuse.
+    """Return whether the preflight's etcdctl may administer etcd; if not, plan a client Pod or refuse.
 
-    With authentication on, only root can remove, add and hash members. `user list` is the test on 3.4 to 3.6: it needs
+    With authentication on, only root can remove, add and hash members. `user list` is the test on 3.4 to 3.7: it needs
     the same permission, and changes nothing. (`auth status` is newer, and only root may call it.)
     """
     answer = await survivors.ask(state, pod, USER_LIST)
+    said = error_message(answer.stderr)
     if answer.exit_code == 0:
         evidence = "etcdctl may administer etcd: authentication is off, or etcdctl has root's certificate or password"
+        if state.trial_client:
+            evidence = (
+                f"authentication is on: a client Pod with Secret {state.client_secret} may administer etcd"
+            )
         state.findings.ok("authentication", evidence)
         return True
-    said = error_message(answer.stderr)
-    if not REFUSED_BY_ETCD.search(said):
+    if not denial_in(said):
         evidence = f"could not determine whether etcdctl may administer etcd: {said}"
         state.findings.refuse("authentication", evidence, NO_ANSWER)
+    elif state.trial_client:
+        evidence = f"Secret {state.client_secret} does not let etcdctl administer etcd: {said}"
+        state.findings.refuse("authentication", evidence, ASK_FOR_SECRET)
     elif way_out := plan_client_pod(state):
         evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
         state.findings.refuse("authentication", evidence, f"authentication is on: {way_out}")
