@@ -1,0 +1,181 @@
+"""What depends on etcd's release, played on real members: hashes after a compaction, promotion and authentication."""
+
+import asyncio
+import re
+import shlex
+from functools import partial
+from unittest.mock import AsyncMock
+
+import pytest
+
+from lab.binaries import distributed_etcd_folder, etcd_assets
+from lab.kube_client import KubeClient
+from lab.nodes.tasks import cancelled
+from lab.options import LabOptions
+from replace_etcd.diagnosis.collect import ask_majority
+from replace_etcd.errors import NoProgress
+from replace_etcd.etcd import joining, progress
+from replace_etcd.etcd.health import read_health
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.models.phase import Phase
+from replace_etcd.preflight.state import Findings
+from replace_etcd.record.by_hand import instructions
+from replace_etcd.settings import Settings
+from replace_etcd.survey.one_etcd import check_health
+from tests.support.etcd_checks import NAMESPACE, check, deploy, refusals
+from tests.support.loopback_etcd import FAILED, SURVIVORS, loopback_etcd
+from tests.support.needs import etcd_for_root
+from tests.support.product import nothing_lost, product_in_lab
+from tests.support.records import record
+from tests.support.scripted_etcd import NAMES
+
+pytestmark = pytest.mark.needs("time")
+RELEASES = pytest.mark.parametrize(
+    "binaries", [distributed_etcd_folder(), *etcd_assets()], ids=lambda folder: folder.name
+)
+THROUGH_CLIENT_POD = {"client_secret": "root", "client_endpoint": "https://{pod}.kube-etcd:2379"}
+
+
+def newest_of(series):
+    return [folder for folder in etcd_assets() if folder.name.startswith(f"{series}.")][-1]
+
+
+@pytest.fixture(autouse=True)
+def outside_a_step(monkeypatch):
+    for module in (joining, progress):
+        monkeypatch.setattr(module, "report_progress", lambda _: None)
+
+
+@RELEASES
+async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(binaries, tmp_path):
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        target, client = await etcd.target(), Survivors(etcd.tools())
+        await etcd.do(NAMES[0], "put", "key", "overwritten")
+        revision = await etcd.compact_at_newest_revision()
+        view = await ask_majority(client, target, NAMES)  # the diagnosis
+        assert (len(view.hashes or ()), view.why_no_hashes) == (3, "")
+
+        learner = await etcd.replace_with_learner()
+        await etcd.do(SURVIVORS[0], "member", "promote", learner)
+        await etcd.do(FAILED, "get", "key")
+        for pods in (SURVIVORS, [FAILED, *SURVIVORS]):  # the recheck, and the verification
+            health = await read_health(client, target, pods, listed_by=SURVIVORS)
+            assert (health.silent, health.difference, health.unanswered) == ({}, "", [])
+        by_hand = {(await etcd.do(pod, "endpoint", "hashkv")).split(", ")[1].strip() for pod in NAMES}
+        assert len(by_hand) == 1
+
+        await etcd.make_leader(SURVIVORS[0])
+        etcd.stop(FAILED)
+        state = await check(etcd, deploy(etcd, etcd.initial_cluster))
+        assert refusals(state) == {}
+        assert "hashkv" in {each.name for each in state.findings.checks}
+        assert (await etcd.status(NAMES[0])).revision == revision, "nothing was written"
+
+
+@RELEASES
+async def test_learner_is_promoted_through_the_client_pod_after_the_leader_has_changed(binaries, tmp_path):
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        await etcd.enable_authentication()
+        etcd.user_of_pods = "etcd"
+        target = (await etcd.target()).model_copy(update=THROUGH_CLIENT_POD)
+        learner, permit = await etcd.replace_with_learner(), AsyncMock()
+
+        async def change_leader():  # between the question who leads and the first promotion
+            await etcd.make_leader(SURVIVORS[1])
+
+        permit.check_before_change.side_effect = change_leader
+        tools = etcd.tools(command_timeout_seconds=2)
+        promote = partial(joining.promote, Survivors(tools), permit, target, learner)
+        first = progress.Progress("learner", 60)
+        assert not await promote(first), "a follower cannot forward the promotion"
+        await progress.wait_until(promote, "learner", tools=tools, seconds=20)
+        assert await etcd.is_voter(learner)
+
+
+@RELEASES
+async def test_manual_instructions_promote_at_the_leader(binaries, tmp_path):
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        await etcd.enable_authentication()
+        target = await etcd.target()
+        learner = await etcd.replace_with_learner()
+        await etcd.make_leader(SURVIVORS[1])
+        lines = instructions(
+            record(phase=Phase.REJOINING, furthest=Phase.REJOINING, target=target), Settings()
+        ).splitlines()
+        wanted = ("members()", "leader()", "of_member()", "voter()", "new_id()", "until voter;")
+        files = f"--cacert={tmp_path}/ca.pem --cert={tmp_path}/root.pem --key={tmp_path}/root.pem"
+        urls = " ".join(f"{pod}) url={shlex.quote(etcd.url(pod))};;" for pod in NAMES)
+        on_loopback = f'etcdctl_in() ( case $1 in {urls} esac; shift; etcdctl --endpoints=$url {files} "$@" )'
+        script = "\n".join([on_loopback, *(line for line in lines if line.startswith(wanted))])
+        answer = await etcd.run("timeout", "30", "sh", "-c", script)
+        assert (answer.exit_code, await etcd.is_voter(learner)) == (0, True), answer
+
+
+@pytest.mark.needs("etcd-3.7")
+async def test_refused_promotion_ends_the_wait_although_a_writer_raises_the_learners_index(tmp_path):
+    async with loopback_etcd(newest_of("3.7"), tmp_path) as etcd:
+        await etcd.enable_authentication()
+        target, learner = await etcd.target(), await etcd.replace_with_learner()
+        etcd.user_of_pods = "etcd"  # may read the status, and may not promote
+
+        async def write():
+            while True:
+                await etcd.do(SURVIVORS[0], "put", "key", "value")
+
+        writer, before, tools = asyncio.create_task(write()), await etcd.status(FAILED), etcd.tools()
+        promote = partial(joining.promote, Survivors(tools), AsyncMock(), target, learner)
+        try:
+            with pytest.raises(
+                NoProgress, match=r"etcd refuses the promotion: .*etcdserver: user name not found"
+            ):
+                await asyncio.wait_for(progress.wait_until(promote, "learner", tools=tools, seconds=4), 40)
+        finally:
+            await cancelled(writer)
+        assert (await etcd.status(FAILED)).raft_applied_index > before.raft_applied_index + 3
+
+
+@pytest.mark.parametrize(
+    "series", [pytest.param(each, marks=pytest.mark.needs(f"etcd-{each}")) for each in ("3.5", "3.6", "3.7")]
+)
+async def test_status_that_needs_a_password_is_read_from_a_client_pod(series, tmp_path):
+    async with loopback_etcd(newest_of(series), tmp_path, password="secret") as etcd:
+        await etcd.make_leader(SURVIVORS[0])
+        await etcd.enable_authentication()
+        etcd.stop(FAILED)
+        stateful_set, of_doctor = deploy(etcd, etcd.initial_cluster), Findings()
+        planned = await check(etcd, stateful_set, dry_run=True, client_secret="root/password")
+        await check_health(etcd.tools(), stateful_set, of_doctor)
+        said = f"{refusals(planned)} {of_doctor.checks}"
+        assert (list(refusals(planned)), etcd.created) == (["authentication"], [])
+        assert "user name is empty" in said
+        assert "restore" not in said
+        started = await check(etcd, stateful_set, client_secret="root/password")
+        assert (refusals(started), started.replica) == ({}, FAILED)
+
+
+@pytest.mark.needs("etcd-for-root", "namespaces")
+async def test_member_is_replaced_in_a_release_that_gives_only_root_its_status(tmp_path):
+    """Kamaji's pods have no certificate of root."""
+    options = LabOptions(shape="kamaji", etcd=etcd_for_root()[-1])
+    async with (
+        product_in_lab(options, tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
+    ):
+        await product.destroy("kamaji-etcd-1", "corrupt-wal")
+        for command, words in (
+            ("plan", "--require-approval"),
+            ("doctor", "denies its status"),
+            ("survey", "damaged"),
+        ):
+            _, output, errors = await product.run_cli(command, "--user-cluster", NAMESPACE, COLUMNS="2000")
+            said = " ".join((output + errors).split())
+            assert words in said, said
+            assert not re.search("restore(?!-interrupted)|quorum is lost|locked", said), said
+        assert len(await admin.list("pods", NAMESPACE)) == 3
+        result = await product.result(await product.start())
+        report = await product.judgement()
+        pods = [pod["metadata"]["name"] for pod in await admin.list("pods", NAMESPACE)]
+    assert (result.outcome, result.left) == ("replaced", []), result.reason
+    assert result.plan.target.join_as_learner
+    assert "etcd-utility-client-trial" not in pods
+    nothing_lost(report)
