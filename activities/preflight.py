@@ -37,7 +37,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 class PreflightActivities:
-    """The preflight step. Its only change to the cluster is a trial Pod, which it deletes again."""
+    """The preflight step. Its only changes to the cluster are trial Pods, which it deletes again."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
@@ -58,12 +58,13 @@ class PreflightActivities:
             run_id=info.workflow_run_id or "",
             patient=info.attempt < TRIES,
         )
-        await run_checks(state, check_admin_cluster, delete_left_over_trial, check_objects, check_etcd)
-        target = None
-        if findings.may_go_on:  # the other checks run while the failed member is watched
-            _, target = await gather(run_checks(state, check_silence), _check_the_rest(state))
-        else:  # a missing permission may be the cause of the refusal
-            await run_checks(state, check_rights)
+        async with state.clean_up:
+            await run_checks(state, check_admin_cluster, delete_left_over_trial, check_objects, check_etcd)
+            target = None
+            if findings.may_go_on:  # the other checks run while the failed member is watched
+                _, target = await gather(run_checks(state, check_silence), _check_the_rest(state))
+            else:  # a missing permission may be the cause of the refusal
+                await run_checks(state, check_rights)
         if findings.refused and state.cause is Cause.VOLUME_FULL:
             await name_files_of_full_volume(state)
         target = None if findings.refused else target

@@ -1,6 +1,7 @@
 """The state that the preflight checks share: their verdicts, and the objects that they have read so far."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
 from replace_etcd.cluster import Object
@@ -15,6 +16,7 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import MemberStatus, joins_as_learner
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
@@ -112,6 +114,10 @@ class PreflightState:
     client_secret: str = ""
     client_password_key: str = ""
     client_endpoint: str = ""
+    trial_client: TrialClient | None = None
+    """The Pod that repeats as root the commands that etcd denies, if etcd denies even the members' status."""
+    clean_up: AsyncExitStack = field(default_factory=AsyncExitStack)
+    """Deletes that Pod when the preflight ends."""
     data_path: str = ""
     log_path: str = ""
     node: Object = field(default_factory=dict)
@@ -200,6 +206,7 @@ class PreflightState:
         It does not if the image adds the member, or if clients log in with a password, which a learner does not allow.
         """
         possible = self.joining.workflow_adds_member and not credentials_of(self.etcd_container)
+        possible = possible and not (self.trial_client and self.client_password_key)
         return possible and joins_as_learner(version, self.request.join_as.value)
 
     @property

@@ -167,5 +167,8 @@ class EtcdSurvey:
             return answer
         others = other_accesses(container, self._settings, namespace, answer.words)
         answers = await gather(*(by(access) for access in others))
-        of_member = (OutcomeKind.OK, OutcomeKind.NOT_REACHABLE)
-        return next((each for kind in of_member for each in answers if each.kind is kind), answer)
+        alive = [each for each in answers if each.value] + [
+            each for each in (answer, *answers) if each.is_denied
+        ]
+        silent = [each for each in answers if each.kind is OutcomeKind.NOT_REACHABLE]
+        return next(iter(alive + silent), answer)

@@ -18,6 +18,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.etcd_access import way_out
 from replace_etcd.preflight.members.cause import warn_of_unread_logs
 from replace_etcd.preflight.members.examination import WaitLimits, examine
+from replace_etcd.preflight.members.version import warn_of_etcd_version
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
 
@@ -36,6 +37,7 @@ async def check_health(tools: Toolbox, stateful_set: Object, findings: Findings)
     except TimeoutError:
         findings.warn(NAME, f"the etcd members did not answer within {ALL_ANSWERS_SECONDS:.0f} s", SEE_PLAN)
         return
+    warn_of_etcd_version(evidence.statuses.values(), findings)
     diagnosis = diagnose(evidence)
     if diagnosis.cure is Cure.NONE_NEEDED:
         findings.ok(NAME, diagnosis.summary)

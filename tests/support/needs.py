@@ -12,6 +12,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -60,6 +61,11 @@ def _etcd(series: str) -> Callable[[], bool]:
     return lambda: any(folder.name.startswith(f"{series}.") for folder in etcd_assets())
 
 
+def etcd_for_root() -> list[Path]:
+    """The releases in ETCD_ASSETS that give only root their status."""
+    return [folder for folder in etcd_assets() if folder.name in {f"3.6.{patch}" for patch in range(12)}]
+
+
 def _namespaces() -> bool:
     try:
         asyncio.run(isolation())
@@ -99,6 +105,10 @@ NEEDS = {
     "etcd-3.5": Need(_etcd("3.5"), "no newer etcd 3.5: set ETCD_ASSETS"),
     "etcd-3.6": Need(_etcd("3.6"), "no etcd 3.6: set ETCD_ASSETS"),
     "etcd-3.7": Need(_etcd("3.7"), "no etcd 3.7: set ETCD_ASSETS"),
+    "etcd-for-root": Need(
+        lambda: bool(etcd_for_root()),
+        "no etcd 3.6.0 to 3.6.11, which gives only root its status: set ETCD_ASSETS",
+    ),
     "namespaces": Need(_namespaces, "no namespaces permitted: run as root, or allow user namespaces"),
     "iptables": Need(_iptables, "no iptables for the NetworkPolicies: apt install iptables"),
     "mounts": Need(

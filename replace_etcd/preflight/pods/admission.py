@@ -3,6 +3,8 @@
 Quotas, LimitRanges, Pod Security and webhooks all apply to a dry run, so the check need not read or imitate them.
 """
 
+from collections.abc import Callable
+
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import Conflict, ReplacementError
 from replace_etcd.kubernetes.pods.client_pod import client_pod
@@ -17,7 +19,11 @@ MOST_DRY_RUNS = 6
 WAY_OUT = "raise the quota, or change the policy so that it admits this Pod, then start again"
 
 
-async def admit_pods(state: PreflightState, target: ReplacementTarget) -> ReplacementTarget:
+async def admit_pods(
+    state: PreflightState,
+    target: ReplacementTarget,
+    pods: Callable[[PreflightState, ReplacementTarget], list[Object]] | None = None,
+) -> ReplacementTarget:
     """Return the target with the smallest resources for which the API server admits every Pod that the run creates."""
     template = state.stateful_set["spec"]["template"]["spec"]
     tried: list[Object] = []
@@ -29,7 +35,7 @@ async def admit_pods(state: PreflightState, target: ReplacementTarget) -> Replac
             break
         tried.append(resources)
         chosen = target.model_copy(update={"resources": resources})
-        manifests = _manifests(state, chosen)
+        manifests = (pods or _manifests)(state, chosen)
         if refusal := await _first_refusal(state, manifests):
             refusals.append(refusal)
             continue

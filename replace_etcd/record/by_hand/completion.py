@@ -249,7 +249,7 @@ class Completion(Steps):
 
     def join(self) -> Step:
         """Return the step that waits until the new member has started and is a voter, and promotes a learner."""
-        promote = f'etcdctl_in {self.survivor} member promote "$(new_id)" || true'
+        promote = 'etcdctl_in "$(leader)" member promote "$(new_id)" || true'
         wait, explanation = "wait_until voter", self.HOW_IT_JOINS.format(replica=self.target.replica)
         if self.target.join_as_learner:
             wait = f"until voter; do {promote}; sleep 1; done"

@@ -21,6 +21,8 @@ from replace_etcd.record.by_hand.shell import (
 from replace_etcd.settings import Settings
 
 SECONDS = 8
+LEADS = r'"member_id":\([0-9]*\),.*"leader":\1,'
+"""Matches the status of the leader. The columns of the plain output differ between releases."""
 
 
 def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
@@ -72,6 +74,9 @@ def _etcd_functions(target: ReplacementTarget, settings: Settings) -> list[str]:
     return [
         f"etcdctl_in() ( pod=$1; shift; {execute} )",
         f'members() ( for pod in {survivors}; do etcdctl_in "$pod" member list || exit 1; done )',
+        # With authentication by certificate, a follower cannot forward `member promote`.
+        f'leader() ( for pod in {survivors}; do etcdctl_in "$pod" endpoint status -w json |'
+        f' grep -q {quote(LEADS)} && echo "$pod" && exit; done; echo {first} )',
         f"voters() {{ etcdctl_in {first} member list | grep -c ', started, .*, false$'; }}",
         f'healthy() ( for pod in {command_line(pods(target))}; do etcdctl_in "$pod" endpoint health || exit 1; done;'
         f' [ "$(voters)" = {target.voters} ] )',
