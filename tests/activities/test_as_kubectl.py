@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import os
+import textwrap
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -79,6 +81,17 @@ class Case:
         return {"exec": {**named, "interactiveMode": "Never", **more}}
 
 
+def inline(case: Case, separator: str) -> str:
+    """A kubeconfig whose certificates and key are base64 in lines of 64 characters."""
+
+    def data(name: str) -> str:
+        encoded = base64.b64encode((case.directory / "pki" / name).read_bytes()).decode()
+        return separator.join([*textwrap.wrap(encoded, 64), ""])
+
+    user = {"client-certificate-data": data("ann.crt"), "client-key-data": data("ann.key")}
+    return case.of(user, **{"certificate-authority": None, "certificate-authority-data": data("ca.crt")})
+
+
 def merged(case: Case, *order: str) -> str:
     """The context in one file; cluster and user in another, and in a third that contradicts it."""
     clusters, users = {"c": case.cluster}, {"u": {"token": case.token}}
@@ -102,6 +115,11 @@ CASES: dict[str, Callable[[Case], str]] = {
     "a token file, relative": lambda case: case.of({"tokenFile": "token"}),
     "a token file before a token": lambda case: case.of({"tokenFile": "token", "token": "old"}),
     "a certificate": lambda case: case.of({"client-certificate": "pki/ann.crt", "client-key": "pki/ann.key"}),
+    "base64 in one line": lambda case: inline(case, ""),
+    "base64 with line feeds": lambda case: inline(case, "\n"),
+    "base64 with carriage returns": lambda case: inline(case, "\r\n"),
+    "base64 with spaces": lambda case: inline(case, " "),
+    "a scheme in capitals": lambda case: case.of({"token": case.token}, server=case.server.upper()),
     "a plugin, relative": lambda case: case.of(case.plugin("./plugin", "token.json")),
     "a plugin on PATH": lambda case: case.of(case.plugin("plugin", "token.json", provideClusterInfo=True)),
     "a plugin with a certificate": lambda case: case.of(case.plugin("plugin", "certificate.json")),
@@ -143,6 +161,7 @@ CASES: dict[str, Callable[[Case], str]] = {
     "a plugin that is not installed": lambda case: case.of(case.plugin("no-such-plugin", "token.json")),
 }
 REFUSED = {
+    "base64 with spaces",
     "no scheme",
     "the wrong one first",
     "a name that is not in the certificate",
@@ -218,3 +237,31 @@ async def test_both_are_the_same_user(case: Case) -> None:
         both[name] = (await kubectl_is(write(case), case.directory), await product_is(write(case)))
     assert {name for name, (kubectl, _) in both.items() if not kubectl} == REFUSED, both
     assert {name: found for name, found in both.items() if len(set(found)) > 1} == {}
+
+
+async def test_neither_sends_credentials_over_plain_http(case: Case) -> None:
+    """The server records who asks. A plugin that is not installed would keep a request from being sent."""
+    seen: set[tuple[str | None, str | None]] = set()
+
+    async def answer(request: web.BaseRequest) -> web.Response:
+        seen.add((request.headers.get("Authorization"), request.headers.get("Impersonate-User")))
+        return web.json_response({"message": "Unauthorized"}, status=401)
+
+    oidc = {"idp-issuer-url": case.issuer, "client-id": "k", "refresh-token": "r"}
+    users: list[dict[str, Any]] = [
+        {"token": case.token},
+        {"tokenFile": "token"},
+        {"username": "ann", "password": "secret"},
+        {"token": case.token, "as": "joe"},
+        {"auth-provider": {"name": "oidc", "config": oidc}},
+        case.plugin("plugin", "token.json"),
+        case.plugin("no-such-plugin", "token.json"),
+    ]
+    async with RawTestServer(answer) as plain:
+        address = f"{plain.host}:{plain.port}"
+        for user, server in [*((each, f"http://{address}") for each in users), (users[0], address)]:
+            kubeconfig = case.of(user, server=server)
+            for client in (kubectl_is(kubeconfig, case.directory), product_is(kubeconfig)):
+                seen.clear()
+                await client
+                assert seen == {(None, user.get("as"))}, (user, client)

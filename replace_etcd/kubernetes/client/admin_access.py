@@ -11,7 +11,7 @@ from kubernetes.aio.config.incluster_config import SERVICE_TOKEN_FILENAME
 
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
-from replace_etcd.kubernetes.client.identity import service_account, user_of
+from replace_etcd.kubernetes.client.identity import service_account, user_of, without_credentials
 from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
 from replace_etcd.kubernetes.client.sessions import SCHEMES
 
@@ -21,7 +21,10 @@ def from_kubeconfig(paths: str, context: str | None) -> Connection:
     found = read_kubeconfig(paths)
     chosen = found.context(context)
     cluster = found.cluster_of(chosen)
-    return Connection(_configuration(cluster), Credentials(user_of(paths, chosen.text("user"), cluster)))
+    configuration, user = _configuration(cluster), chosen.text("user")
+    if not configuration.host.startswith("https:"):
+        return Connection(configuration, Credentials(without_credentials(found.users.get(user), cluster)))
+    return Connection(configuration, Credentials(user_of(paths, user, cluster)))
 
 
 def from_pod() -> Connection:
@@ -56,4 +59,5 @@ def _server(cluster: Entry) -> str:
     server = cluster.text("server")
     if not server:
         raise ConfigException(f"{cluster.file}: cluster {cluster.name} has no server")
-    return server if "://" in server else f"http://{server}"
+    scheme, separator, rest = server.partition("://")
+    return f"{scheme.lower()}://{rest}" if separator else f"http://{server}"

@@ -35,6 +35,8 @@ class Credential:
     expires: datetime | None = None
     source: str = "in the kubeconfig"
     """Where to renew the credential, for the message after a 401."""
+    withheld: str = ""
+    """Why the kubeconfig's credentials are not sent, and the remedy."""
 
     @property
     def has_expired(self) -> bool:
@@ -44,6 +46,8 @@ class Credential:
     @property
     def problem(self) -> str:
         """The likely reason why the API server rejected this credential with a 401, and the remedy."""
+        if self.withheld:
+            return f"{REFUSED}: {self.withheld}"
         token = next((value for name, value in self.headers if name == "Authorization"), "")
         if token:
             end = self.expires or expiry_of(token)

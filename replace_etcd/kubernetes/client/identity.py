@@ -5,7 +5,8 @@ Each renewal reads the kubeconfig again, since tools that log in write new crede
 
 import json
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -38,6 +39,25 @@ def user_of(paths: str, name: str, cluster: Entry) -> Source:
     return source
 
 
+def without_credentials(user: Entry | None, cluster: Entry) -> Source:
+    """Return the source for a server without TLS. Like kubectl, it reads no credential and runs no plugin.
+
+    Impersonation is no secret, and applies: `kubectl proxy` adds the credentials.
+    """
+    why = (
+        f"no credentials are sent over plain HTTP; in {cluster.file}, let the server of cluster {cluster.name}"
+        " begin with https://"
+    )
+
+    async def source() -> Credential:
+        if user is None:
+            return Credential(withheld=why)
+        with _naming_malformed(user):
+            return Credential(_impersonation(user.values), withheld=why)
+
+    return source
+
+
 def service_account(token: Path) -> Source:
     """Return the source for the service account token, which the kubelet writes into the pod and rotates."""
 
@@ -49,15 +69,21 @@ def service_account(token: Path) -> Source:
 
 async def _identify(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
     """Return a user's complete credential: token, impersonation headers and client certificate together."""
-    try:
+    with _naming_malformed(user):
         credential = await _credential(user, cluster, oidc)
         headers = credential.headers + _impersonation(user.values)
+    return replace(credential, headers=headers, certificate=_certificate(user) or credential.certificate)
+
+
+@contextmanager
+def _naming_malformed(user: Entry) -> Iterator[None]:
+    try:
+        yield
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         cause = f"{type(error).__name__}: {error}"
         raise ConfigException(
             f"user {user.name} in {user.file} is not written as kubectl expects it ({cause})"
         ) from error
-    return replace(credential, headers=headers, certificate=_certificate(user) or credential.certificate)
 
 
 async def _credential(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:

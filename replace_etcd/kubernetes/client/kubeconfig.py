@@ -6,8 +6,8 @@ https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeco
 """
 
 import base64
-import binascii
 import os
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -41,10 +41,11 @@ class Entry:
         """Return a certificate or key: inline (`KEY-data`), or from the file that `KEY` names."""
         try:
             if encoded := self.text(f"{key}-data"):
-                return base64.b64decode(encoded, validate=True).decode()
+                # Go's decoder skips line breaks, and no other white space.
+                return base64.b64decode(re.sub("[\r\n]", "", encoded), validate=True).decode()
             path = self.path(key)
             return path.read_text() if path else ""
-        except (OSError, binascii.Error, UnicodeDecodeError) as error:
+        except (OSError, ValueError) as error:
             raise ConfigException(
                 f"{self.file}: the {key} of {self.name} cannot be read ({error})"
             ) from error
