@@ -7,6 +7,7 @@ from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced
+from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
 from replace_etcd.models.target import ReplacementTarget
@@ -118,24 +119,11 @@ def has_other_revision(pod: Object, stateful_set: Object) -> bool:
     return bool(revision_of(pod) != stateful_set["status"].get("updateRevision"))
 
 
-def partition_of(strategy: Object) -> int:
-    """Return the ordinal below which a rollout does not update pods; 0 if the strategy has no partition."""
-    return int((strategy.get("rollingUpdate") or {}).get("partition") or 0)
-
-
-def ordinal_of(pod: str) -> int:
-    """Return the ordinal in the name of a pod."""
-    return int(pod.rpartition("-")[2])
-
-
-def is_below(pod: str, strategy: Object) -> bool:
-    """Whether the pod's ordinal is below the strategy's partition, so that a rollout does not restart the pod."""
-    return ordinal_of(pod) < partition_of(strategy)
-
-
 def would_restart(pod: Object, stateful_set: Object, strategy: Object) -> bool:
     """Whether the StatefulSet controller would restart the pod under this update strategy."""
-    is_reached = strategy != ON_DELETE and not is_below(pod["metadata"]["name"], strategy)
+    is_reached = strategy != ON_DELETE and not is_below_partition(
+        pod["metadata"]["name"], stateful_set, strategy
+    )
     return is_reached and has_other_revision(pod, stateful_set)
 
 

@@ -9,6 +9,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
+from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.node_fit import (
     Obstacle,
     format_taint,
@@ -116,7 +117,7 @@ async def _check_creation(state: PreflightState) -> None:
         )
         return
     is_ordered = found["spec"].get("podManagementPolicy") != "Parallel"
-    lower = [each for each in state.pods if is_ordered and _ordinal(each) < _ordinal(state.replica)]
+    lower = [each for each in state.pods if is_ordered and ordinal_of(each) < ordinal_of(state.replica)]
     unready = [each for each in lower if not is_ready(state.pods[each])]
     has_alarm = any(check.name == "alarm of the failed member" for check in state.findings.checks)
     if not has_alarm:
@@ -142,10 +143,6 @@ async def _check_creation(state: PreflightState) -> None:
             f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
         )
         refuse_unless_removed(state, name, evidence, way_out)
-
-
-def _ordinal(pod: str) -> int:
-    return int(pod.rpartition("-")[2])
 
 
 async def _becomes_ready(state: PreflightState, pod: str) -> bool:

@@ -199,3 +199,18 @@ def test_a_controller_that_applies_is_refused_and_a_person_is_not(manager: str, 
     (check,) = state.findings.checks
     assert check.verdict is verdict
     assert verdict is Verdict.OK or manager in check.evidence
+
+
+async def test_partition_counts_from_the_first_ordinal() -> None:
+    """The partition holds the rollout, which would otherwise have to be stopped first."""
+    state = state_of(UPGRADE, partition(2), "Oon")
+    names = {name: f"kube-etcd-{number}" for number, name in enumerate(NAMES, 5)}
+    state.stateful_set["spec"]["ordinals"] = {"start": 5}
+    for name, pod in state.pods.items():
+        pod["metadata"]["name"] = names[name]
+    state.pods = {names[name]: pod for name, pod in state.pods.items()}
+    state.survivors = [each.model_copy(update={"pod": names[each.pod]}) for each in state.survivors]
+    state.replica = names[state.replica]
+    check = await judged(state)
+    assert check.verdict is Verdict.WARN
+    assert check.evidence.startswith("partition: 2 keeps kube-etcd-5, kube-etcd-6 at an older template")
