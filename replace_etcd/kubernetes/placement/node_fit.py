@@ -16,7 +16,6 @@ from replace_etcd.kubernetes.placement.resources import (
     demands,
     has_ended,
     lasting_containers,
-    quantity,
     total,
 )
 from replace_etcd.kubernetes.placement.scheduling import (
@@ -28,6 +27,7 @@ from replace_etcd.kubernetes.placement.scheduling import (
     untolerated_taints,
     volume_fits,
 )
+from replace_etcd.kubernetes.quantity import quantity
 
 CHECKED_SEPARATELY = (CORDON, "node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 SET_BY_CONDITION = {

@@ -9,21 +9,10 @@ from collections.abc import Iterable
 from decimal import Decimal
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.quantity import quantity
 
 Amounts = dict[str, Decimal]
-_DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
-_BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
-_QUANTITY = re.compile(r"([+-]?[0-9.]+(?:[eE][+-]?[0-9]+)?)([A-Za-z]*)")
 _EXCEEDED = re.compile(r"exceeded quota: \S+, requested: (\S+), used: (\S+), limited: (\S+)")
-
-
-def quantity(text: object) -> Decimal:
-    """Return a quantity such as 10Gi or 250m as a number."""
-    match = _QUANTITY.fullmatch(str(text))
-    if match is None:
-        raise ValueError(f"{text!r} is not a Kubernetes quantity")
-    number, unit = Decimal(match[1]), match[2]
-    return number * Decimal(2) ** _BINARY[unit] if unit in _BINARY else number.scaleb(_DECIMAL[unit])
 
 
 def has_ended(pod: Object) -> bool:
