@@ -1,27 +1,9 @@
-"""Checks whether a claim has a usable PersistentVolume, or could be bound to an existing volume; no I/O.
-
-https://kubernetes.io/docs/concepts/storage/persistent-volumes/#binding
-"""
+"""Checks whether a bound claim and its PersistentVolume are usable; no I/O."""
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.placement.resources import quantity
 
-NO_PROVISIONER = "kubernetes.io/no-provisioner"
 RETAIN = "Retain"
 KEPT_FOR = "replace-etcd/kept-for"  # on a volume left on a dead node: its former user and reclaim policy
-
-
-def fits_claim(volume: Object, wanted: Object) -> bool:
-    """Whether a PersistentVolume is unbound and satisfies the spec of a claim."""
-    offered = volume["spec"]
-    return (
-        not offered.get("claimRef")
-        and not volume["metadata"].get("deletionTimestamp")
-        and (offered.get("storageClassName") or "") == (wanted.get("storageClassName") or "")
-        and (offered.get("volumeMode") or "Filesystem") == (wanted.get("volumeMode") or "Filesystem")
-        and set(wanted["accessModes"]) <= set(offered["accessModes"])
-        and quantity(offered["capacity"]["storage"]) >= quantity(wanted["resources"]["requests"]["storage"])
-    )
 
 
 def claim_problem(claim: Object) -> str:

@@ -6,15 +6,24 @@ before the member is removed, because removing it is useless if the new member c
 """
 
 from collections.abc import Collection
+from dataclasses import replace
 
 from replace_etcd.cluster import CLAIM, NODE, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.placement.binding import Binding, class_of, matching_volumes, predict_binding
 from replace_etcd.kubernetes.placement.nodes import is_deleted, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
-from replace_etcd.kubernetes.placement.storage import NO_PROVISIONER, fits_claim
+from replace_etcd.models.free_volumes import VolumeDemand, has_room
+from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.preflight.state import PreflightState
+from replace_etcd.record.node_holders import read_record
 
 NAME = "new volume"
 NODES_SHOWN = 5
+DEFAULT_CLASS = (
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
+)
 
 
 async def check_new_volume(state: PreflightState, places: list[Object]) -> None:
@@ -33,22 +42,32 @@ async def check_new_volume(state: PreflightState, places: list[Object]) -> None:
         else:
             state.findings.warn(NAME, only_there, way_out)
         return
-    template = _claim_template(state)
-    if template is None:
+    claim = _new_claim(state)
+    if claim is None:
         problem = f"claim {state.claim['metadata']['name']} has no template, so the StatefulSet would not recreate it"
     elif others := _other_claims(state):
         problem = f"the pod has other claims, too, which may be on the same node: {', '.join(others)}"
+    elif not places:
+        problem = "no other node can take the pod"
     else:
-        problem = await _place_problem(state, template, places)
-    if problem:
-        state.findings.refuse(NAME, f"{only_there}, and {problem}", f"fix this problem, or bring {node} back")
-        return
-    state.volume_to_leave = name
+        binding = await _predict(state, claim, places)
+        if not (problem := binding.problem):
+            _accept(state, binding, only_there, places)
+            return
+    state.findings.refuse(NAME, f"{only_there}, and {problem}", f"fix this problem, or bring {node} back")
+
+
+def _accept(state: PreflightState, binding: Binding, only_there: str, places: list[Object]) -> None:
+    state.volume_to_leave, state.free_volumes = state.claim["spec"]["volumeName"], binding.volumes
     where = ", ".join(place["metadata"]["name"] for place in places[:NODES_SHOWN])
-    state.findings.ok(
-        NAME,
-        f"{only_there}; that volume is kept, and the replica gets a new volume (possible nodes: {where})",
+    evidence = (
+        f"{only_there}; that volume is kept, and the replica gets a new volume (possible nodes: {where})"
     )
+    if binding.doubt:
+        way_out = "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
+        state.findings.warn(NAME, f"{evidence}; {binding.doubt}", way_out)
+    else:
+        state.findings.ok(NAME, evidence)
 
 
 async def is_volume_lost(state: PreflightState, silent: Collection[str]) -> bool:
@@ -72,15 +91,13 @@ def claim_being_left(state: PreflightState) -> str:
     return target.claim_uid if target and target.volume_to_leave else ""
 
 
-def _claim_template(state: PreflightState) -> Object | None:
-    """Return the spec from which the StatefulSet controller recreates the claim; None if the claim has no template."""
+def _new_claim(state: PreflightState) -> Object | None:
+    """Return the claim that the StatefulSet controller will create; None if the old claim has no template."""
+    name = state.claim["metadata"]["name"]
     for template in state.stateful_set["spec"].get("volumeClaimTemplates") or []:
-        if state.claim["metadata"]["name"] == f"{template['metadata']['name']}-{state.replica}":
-            used: Object = {
-                "storageClassName": state.claim["spec"].get("storageClassName"),
-                **template["spec"],
-            }
-            return used
+        if name == f"{template['metadata']['name']}-{state.replica}":
+            metadata = {**template["metadata"], "name": name, "namespace": state.namespace}
+            return {"metadata": metadata, "spec": template["spec"]}
     return None
 
 
@@ -94,17 +111,66 @@ def claims_of(pod: Object) -> list[str]:
     return [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]
 
 
-async def _place_problem(state: PreflightState, wanted: Object, places: list[Object]) -> str:
-    """Return why the replica cannot start elsewhere: no node fits, or no volume is free and none can be provisioned."""
-    if not places:
-        return "no other node can take the pod"
-    class_name = wanted["storageClassName"] or ""
-    found = await state.tools.cluster.get(STORAGE_CLASS, class_name) if class_name else None
-    if found is not None and found["provisioner"] != NO_PROVISIONER:
-        return ""
-    free = [volume for volume in await state.tools.cluster.find(VOLUME) if fits_claim(volume, wanted)]
-    if any(volume_fits(volume, place) for volume in free for place in places):
-        return ""
-    nodes = ", ".join(place["metadata"]["name"] for place in places[:NODES_SHOWN])
-    size = wanted["resources"]["requests"]["storage"]
-    return f"no PersistentVolume of class {class_name!r} with {size} is free on {nodes}"
+async def _predict(state: PreflightState, claim: Object, places: list[Object]) -> Binding:
+    """Predict the new claim's binding. A template without a class gets the default class, as the old claim did."""
+    cluster, takes_default = state.tools.cluster, class_of(claim) is None
+    if takes_default:
+        claim = {**claim, "spec": {**claim["spec"], "storageClassName": class_of(state.claim)}}
+    name = class_of(claim)
+    storage_class = await cluster.get(STORAGE_CLASS, name) if name else None
+    volumes = await cluster.find(VOLUME)
+    binding = predict_binding(claim, storage_class, volumes, places)
+    if binding.volumes and not state.is_removed:
+        binding = _after_others(binding, await _earlier_demands(state, volumes))
+    if takes_default and name and not _is_default(storage_class):
+        doubt = (
+            f"the new claim gets the default StorageClass, but only the old claim's class {name} was checked"
+        )
+        return replace(binding, doubt=doubt)
+    return binding
+
+
+def _is_default(storage_class: Object | None) -> bool:
+    annotations = (storage_class or {}).get("metadata", {}).get("annotations") or {}
+    return any(annotations.get(key) == "true" for key in DEFAULT_CLASS)
+
+
+def _after_others(binding: Binding, earlier: dict[str, VolumeDemand]) -> Binding:
+    """Take one volume away for each replacement that competes for the same volumes."""
+    own = VolumeDemand(volumes=binding.volumes)
+    rivals = [name for name, demand in earlier.items() if demand.competes_with(own)]
+    if has_room(own, earlier.values()):
+        return replace(binding, volumes=binding.volumes[len(rivals) :])
+    return Binding(
+        problem=f"the free volumes ({', '.join(binding.volumes[:NODES_SHOWN])}) are not enough: the replacement of"
+        f" {', '.join(rivals[:NODES_SHOWN])} needs a new volume, too"
+    )
+
+
+async def _earlier_demands(state: PreflightState, volumes: list[Object]) -> dict[str, VolumeDemand]:
+    """Return the demands of other replacements that are about to leave a volume, and have precedence over this one.
+
+    A replacement has precedence if it has removed its member, or began earlier.
+    """
+    tools, demands = state.tools, {}
+    ready = [node for node in await tools.cluster.find(NODE) if node_is_ready(node)]
+    own = await read_record(tools, state.namespace)
+    for volume in volumes:
+        user = volume["spec"].get("claimRef") or {}
+        namespace = user.get("namespace", state.namespace)
+        is_bound = (volume.get("status") or {}).get("phase") == "Bound"
+        if namespace == state.namespace or not is_bound or any(volume_fits(volume, node) for node in ready):
+            continue
+        try:
+            record = await read_record(tools, namespace)
+        except Forbidden:  # this worker replaces nothing in that namespace
+            continue
+        if not (record and record.target and record.target.volume_to_leave == volume["metadata"]["name"]):
+            continue
+        has_precedence = (
+            own is None or record.furthest in PAST_THE_REMOVAL or record.started_at < own.started_at
+        )
+        if has_precedence and (claim := await tools.cluster.get(CLAIM, user["name"], namespace)):
+            names = [each["metadata"]["name"] for each in matching_volumes(claim, volumes)]
+            demands[namespace] = VolumeDemand(volumes=names)
+    return demands
