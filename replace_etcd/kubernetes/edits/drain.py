@@ -2,7 +2,7 @@
 
 The filters are kubectl's (https://github.com/kubernetes/kubectl/blob/master/pkg/drain/filters.go): finished pods are
 evicted, DaemonSet pods and mirror pods stay, and unmanaged pods and pods with emptyDir data need an explicit option.
-Unlike kubectl, the drain never evicts an etcd pod other than the failed pod.
+Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, nor a worker of replace-etcd.
 """
 
 import asyncio
@@ -10,6 +10,8 @@ import asyncio
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.kubernetes.edits.patches import ChangePermit
+from replace_etcd.kubernetes.edits.worker_pods import workers_among
+from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.steps import DrainInput
@@ -20,6 +22,7 @@ from replace_etcd.toolbox import Toolbox
 BLOCKED_RETRY_SECONDS = 5.0  # kubectl's pause before it repeats an eviction that a budget blocks
 GONE_SECONDS = 600.0
 PODS_SHOWN = 3  # in a heartbeat, which is shown on one line
+WORKER = "worker of replace-etcd"
 MIRROR = "kubernetes.io/config.mirror"
 
 
@@ -27,7 +30,7 @@ def verdict(pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: 
     """Return whether to evict a pod, the reason if not, and why the pod blocks the whole drain (or empty)."""
     metadata, spec = pod["metadata"], pod["spec"]
     owner = next((o for o in metadata.get("ownerReferences") or [] if o.get("controller")), None)
-    finished = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+    finished = has_ended(pod)
     volumes = spec.get("volumes") or []
     if MIRROR in (metadata.get("annotations") or {}):
         return False, "mirror pod", ""
@@ -47,11 +50,11 @@ async def pods_on(tools: Toolbox, node: str) -> list[Object]:
     return await tools.cluster.find(POD, fields=f"spec.nodeName={node}")
 
 
-def drain_verdicts(
+async def drain_verdicts(
     tools: Toolbox, pods: list[Object], *, delete_emptydir_data: bool, force: bool, skip: set[str]
 ) -> tuple[list[DrainedPod], list[str]]:
     """Return the decision for each pod on the node, and the reasons that block the drain."""
-    rows, forbidden = [], []
+    rows, forbidden, workers = [], [], await workers_among(tools, pods)
     for pod in pods:
         metadata = pod["metadata"]
         if metadata["uid"] in skip:
@@ -62,6 +65,8 @@ def drain_verdicts(
             force=force,
             etcd_name=tools.settings.stateful_set,
         )
+        if metadata["uid"] in workers and (evict or objection) and not has_ended(pod):
+            evict, reason, objection = False, WORKER, ""
         name, namespace = metadata["name"], metadata["namespace"]
         rows.append(
             DrainedPod(
@@ -93,7 +98,7 @@ class Drain:
         """
         pods = await pods_on(self._tools, self._input.target.node)
         self._listed = {pod["metadata"]["uid"]: pod for pod in pods}
-        rows, forbidden = drain_verdicts(
+        rows, forbidden = await drain_verdicts(
             self._tools,
             pods,
             delete_emptydir_data=self._input.delete_emptydir_data,

@@ -9,7 +9,7 @@ from functools import partial
 from replace_etcd.cluster import POD, Eviction, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of
-from replace_etcd.kubernetes.edits.drain import drain_verdicts, pods_on
+from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts, pods_on
 from replace_etcd.kubernetes.edits.eviction import evict_until_decided
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
@@ -102,7 +102,7 @@ async def check_drain(state: PreflightState) -> None:
         return
     request = state.request
     left_over = {state.stray_utility_uid} if state.stray_utility_uid else set()  # deleted before the drain
-    state.drained, forbidden = drain_verdicts(
+    state.drained, forbidden = await drain_verdicts(
         state.tools,
         await pods_on(state.tools, state.node["metadata"]["name"]),
         delete_emptydir_data=request.delete_emptydir_data,
@@ -110,7 +110,7 @@ async def check_drain(state: PreflightState) -> None:
         skip={state.pods[state.replica]["metadata"]["uid"], *left_over},
     )
     evicted = [row for row in state.drained if row.evict]
-    forbidden += [f"{_name(row)} is this worker's own pod" for row in evicted if _is_own(state, row)]
+    forbidden += [_describe_worker(state, row) for row in state.drained if row.reason == WORKER]
     answers = await gather(*(_dry_run(state, row.namespace, row.name, row.uid) for row in evicted))
     refused = {
         _name(row): answer for row, answer in zip(evicted, answers, strict=True) if not answer.admitted
@@ -143,8 +143,9 @@ async def _dry_run(state: PreflightState, namespace: str, pod: str, uid: str) ->
     )
 
 
-def _is_own(state: PreflightState, row: DrainedPod) -> bool:
-    return row.name == state.tools.settings.own_pod
+def _describe_worker(state: PreflightState, row: DrainedPod) -> str:
+    is_own = row.name == state.tools.settings.own_pod
+    return f"{_name(row)} is " + ("this worker's own pod" if is_own else "the pod of another worker")
 
 
 def _name(row: DrainedPod) -> str:

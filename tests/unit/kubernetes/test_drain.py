@@ -16,7 +16,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.recheck import TARGET
 
-MANAGED = [{"kind": "ReplicaSet", "controller": True}]
+MANAGED = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
 DAEMON = [{"kind": "DaemonSet", "controller": True}]
 SCRATCH = [{"name": "scratch", "emptyDir": {}}]
 

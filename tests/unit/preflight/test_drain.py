@@ -63,7 +63,7 @@ async def test_by_default_the_node_is_drained_only_for_kubeception(made: Object,
     """Other products share their nodes: only the failed pod is evicted, which is not part of the drain."""
     cluster, failed = Evictions(ADMITTED), f"{made['metadata']['name']}-1"
     for name in (failed, "web-1"):
-        owners = [{"kind": "ReplicaSet", "controller": True}]
+        owners = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
         metadata = {"name": name, "namespace": "tenant", "uid": f"uid-{name}", "ownerReferences": owners}
         cluster.objects[POD.plural, name] = {"metadata": metadata, "spec": {"containers": []}}
     state = PreflightState(cluster.tools(), ReplacementRequest(user_cluster="tenant"), Findings())
