@@ -12,8 +12,8 @@ from pydantic import ValidationError
 from temporalio import activity
 
 from replace_etcd.audit.completion import complete_audit
-from replace_etcd.cluster import CONFIG_MAP, PDB, Object
-from replace_etcd.errors import Conflict, Forbidden, LockLost
+from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
+from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
 from replace_etcd.models.janitor import (
     JanitorAction,
@@ -31,6 +31,7 @@ from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
+from replace_etcd.record.node_holders import release_from_gone_holders
 from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_lease_end
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal.runs import Chain
@@ -59,13 +60,15 @@ class JanitorActivities:
     async def find_interrupted_replacements(self, search: Search) -> RecordsFound:
         """Read every record, and ask Temporal for the state of the record's run.
 
-        Changes nothing in the cluster. A sweep over all user clusters also completes the audit of interrupted runs.
+        A sweep over all user clusters also completes the audit of interrupted runs, and releases nodes whose holder is
+        gone: no record may be left that leads to such a node.
         """
         records = [await self._classify(found) for found in await self._records(search)]
         admin_cluster = self._tools.settings.admin_cluster
         if search.user_cluster is None:
             recorded = {record.run_id for record in records}
             await complete_audit(self._tools.audit, self._tools.runs, recorded, admin_cluster)
+            await self._release_nodes()
         return RecordsFound(records=records, note=f"{len(records)} records", admin_cluster=admin_cluster)
 
     @step(attempt=150, total=900, priority=FIRST)
@@ -112,6 +115,15 @@ class JanitorActivities:
         with suppress(Conflict):  # somebody else has just created it
             await self._tools.cluster.create(PDB, manifest, input.user_cluster)
         return StepResult(note=f"PodDisruptionBudget {name} was created again")
+
+    async def _release_nodes(self) -> None:
+        """An error is logged, and must not keep the sweep from restoring the records that it has found."""
+        try:
+            async for page in self._tools.cluster.pages(NODE):
+                for node in page:
+                    await release_from_gone_holders(self._tools, node)
+        except (ClusterError, Unreachable) as error:
+            activity.logger.error(f"nodes cannot be released from replacements that are gone: {error}")
 
     async def _records(self, search: Search) -> list[Object]:
         settings = self._tools.settings

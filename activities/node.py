@@ -35,8 +35,8 @@ from replace_etcd.etcd.survivors import (
 from replace_etcd.kubernetes.edits.cordon import (
     EXCLUSIVE,
     HOLDER_PREFIX,
+    RUN_PREFIX,
     cordon,
-    cordon_holders,
     exclusive_holder,
     must_be_unscheduled,
     release_node,
@@ -59,6 +59,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.node_holders import holder_names, locking_run, release_from_gone_holders
 from replace_etcd.record.template_guard import guarded_while_waiting
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
@@ -91,7 +92,7 @@ class NodeActivities:
         The reservation is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet` to
         free its activity slot: more replacements may wait for one node than the worker has slots, and the holder needs
         a slot too. If the member is already removed, the edit of the StatefulSet is guarded during the wait. If the
-        node is deleted, the next plan decides how to continue.
+        node is deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
         """
         try:
             return await self._wait_for_turn(input.target, input)
@@ -105,7 +106,7 @@ class NodeActivities:
             fenced(self._tools, input, defer=True) as attempt,
             guarded_while_waiting(self._tools, attempt, target),
         ):
-            while (other := await self._reserve(attempt, target)) != target.user_cluster:
+            while (other := await self._reserve(attempt, input)) != target.user_cluster:
                 await attempt.take_if_deferred()
                 if time.monotonic() > turn_ends:
                     still = f"the replacement of {other} still has {target.node}"
@@ -128,10 +129,17 @@ class NodeActivities:
 
     @step("cordon {target.node}", attempt=60, total=400, undo=("uncordon_node",))
     async def cordon_node(self, input: StepInput) -> StepResult:
-        """Cordon the node, and annotate this user cluster as a holder of the cordon. Done if it is a holder."""
-        change = partial(cordon, adopt=input.target.cordon_is_ours)
+        """Cordon the node, and annotate this user cluster as a holder of the cordon. Done if it is a holder.
+
+        Holders that are gone are removed, because their share of the cordon would outlast this replacement's.
+        """
+        target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
-            return StepResult(note=await self._patch(attempt, input.target, change))
+            node, note = await self._patch(attempt, target, partial(cordon, adopt=target.cordon_is_ours))
+        gone = await release_from_gone_holders(self._tools, node, but=target.user_cluster) if node else []
+        return StepResult(
+            note="; ".join([note, *(f"released from {each.user_cluster}: {each.why}" for each in gone)])
+        )
 
     @step("uncordon {target.node}", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
@@ -143,7 +151,7 @@ class NodeActivities:
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             change = partial(uncordon, keep_exclusive=input.keeps_it)
-            note = await self._patch(attempt, input.target, change, may_be_gone=True)
+            _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             if input.fence.continues_earlier_run:
                 note += await self._release_others(attempt, input.target)
         return StepResult(note=note)
@@ -284,29 +292,35 @@ class NodeActivities:
         now = info.started_time + timedelta(seconds=time.monotonic() - began)
         return min(still_to_watch(whole, input.silent_since, now, info.attempt), max(0.0, whole - recorded))
 
-    async def _reserve(self, attempt: Attempt, target: ReplacementTarget) -> str:
-        """Reserve the node if it is free, and return the user cluster that then holds the reservation."""
+    async def _reserve(self, attempt: Attempt, input: StepInput) -> str:
+        """Reserve the node if it is free or its holder is gone; return the user cluster that then holds it."""
+        tools, target = self._tools, input.target
+        ours = {
+            EXCLUSIVE: target.user_cluster,
+            RUN_PREFIX + target.user_cluster: locking_run(tools, input.fence),
+        }
 
         def decide(node: Object | None) -> Patch:
             if node is None or node["metadata"]["uid"] != target.node_uid:
                 raise NodeGone(f"node {target.node} was deleted or re-created since the plan was made")
-            if exclusive_holder(node):
+            annotations = node["metadata"].get("annotations") or {}
+            if exclusive_holder(node) not in ("", target.user_cluster) or ours.items() <= annotations.items():
                 return []
-            annotations = {**(node["metadata"].get("annotations") or {}), EXCLUSIVE: target.user_cluster}
-            return [{"op": "add", "path": "/metadata/annotations", "value": annotations}]
+            return [{"op": "add", "path": "/metadata/annotations", "value": annotations | ours}]
 
-        async with self._tools.questions:  # all waiting replacements see the free node at the same time
-            return exclusive_holder(
-                await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
-            )
+        async with tools.questions:  # all waiting replacements see the free node at the same time
+            node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
+            is_taken = exclusive_holder(node) != target.user_cluster
+            if node and is_taken and await release_from_gone_holders(tools, node, but=target.user_cluster):
+                node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
+        return exclusive_holder(node)
 
     async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> str:
         """Release all other nodes that this user cluster holds. That is safe: it has only one run at a time."""
         notes = ""
         for node in await self._tools.cluster.find(NODE):
             name, uid = node["metadata"]["name"], node["metadata"]["uid"]
-            held = HOLDER_PREFIX + target.user_cluster in cordon_holders(node)
-            if name == target.node or not (held or exclusive_holder(node) == target.user_cluster):
+            if name == target.node or target.user_cluster not in holder_names(node):
                 continue
             try:
                 await release_node(
@@ -325,8 +339,8 @@ class NodeActivities:
         change: Callable[[Object, str], tuple[Patch, str]],
         *,
         may_be_gone: bool = False,
-    ) -> str:
-        """Patch the target's node and return a note. Raise `PreconditionFailed` if it is gone, unless `may_be_gone`."""
+    ) -> tuple[Object | None, str]:
+        """Patch the target's node; return it and a note. `PreconditionFailed` if it is gone, unless `may_be_gone`."""
         note = ""
 
         def decide(node: Object | None) -> Patch:
@@ -341,5 +355,5 @@ class NodeActivities:
             operations, note = change(node, HOLDER_PREFIX + target.user_cluster)
             return operations
 
-        await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
-        return note
+        patched = await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
+        return patched, note

@@ -5,12 +5,14 @@ Each replacement that needs the cordon (a holder) adds its own annotation, and o
 
 from replace_etcd.cluster import NODE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.edits.out_of_service import TAINT_PREFIX, taint_removal
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 HOLDER_PREFIX = "replace-etcd/cordon."
 EXCLUSIVE = "replace-etcd/exclusive"  # names the user cluster whose replacement has locked the node
+RUN_PREFIX = "replace-etcd/run."  # names the Temporal run that has locked the node; the record may be deleted
 
 
 def must_be_cordoned(node: Object, target: ReplacementTarget) -> None:
@@ -96,19 +98,20 @@ async def release_node(
 def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:
     """Return the patch that removes a holder of the cordon, and a note for the log.
 
-    Removing the last holder makes the node schedulable. With `keep_exclusive` the node stays locked against other
-    replacements.
+    Removing the last holder makes the node schedulable. The holder's out-of-service taint goes with it. With
+    `keep_exclusive` the node stays locked against other replacements.
     """
     holders = cordon_holders(node)
     annotations = node["metadata"].get("annotations") or {}
     user_cluster = holder.removeprefix(HOLDER_PREFIX)
-    removed = {holder}
+    removed = {holder, TAINT_PREFIX + user_cluster, *([] if keep_exclusive else [RUN_PREFIX + user_cluster])}
     if annotations.get(EXCLUSIVE) == user_cluster and not keep_exclusive:
         removed.add(EXCLUSIVE)
     kept = {key: value for key, value in annotations.items() if key not in removed}
     if kept == annotations:
         return [], "this replacement had not cordoned the node"
     operations: Patch = [{"op": "add", "path": "/metadata/annotations", "value": kept}]
+    operations += taint_removal(node, user_cluster)
     if others := sorted(set(holders) - {holder}):
         return operations, f"still cordoned by {', '.join(others)}"
     if holder not in holders:

@@ -1,0 +1,85 @@
+"""Reports which replacements hold a node: for the failed pod's node in the plan, and for every node in `doctor`."""
+
+from replace_etcd.cluster import NODE, Object
+from replace_etcd.kubernetes.edits.cordon import (
+    EXCLUSIVE,
+    HOLDER_PREFIX,
+    RUN_PREFIX,
+    cordon_holders,
+    exclusive_holder,
+)
+from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.record.node_holders import Holder, HolderState, examine_holder, holder_names
+from replace_etcd.toolbox import Toolbox
+
+NAME = "node lock"
+REMEDIES = {
+    HolderState.ACTIVE: "only one replacement at a time locks a node, and the others wait",
+    HolderState.GONE: "the janitor or the next replacement on this node releases the node",
+    HolderState.INTERRUPTED: "the janitor restores that replacement and releases the node, within a minute or two",
+    HolderState.UNFINISHED: "start the replacement of {user_cluster} again, which continues it and releases the node",
+}
+
+
+async def check_node_holders(state: PreflightState) -> None:
+    """Report the other replacements that hold the node. Refuse if a cordon stays that the new pod would wait for."""
+    node = state.node
+    for user_cluster in holder_names(node):
+        if user_cluster == state.namespace:
+            continue
+        holder = await examine_holder(state.tools, node, user_cluster)
+        blocks = holder.state is HolderState.UNFINISHED and node_is_ready(node) and not state.is_removed
+        report = state.findings.refuse if blocks else state.findings.warn
+        report(NAME, _evidence(node, holder), _remedy(node, holder))
+
+
+async def report_all_node_holders(tools: Toolbox, findings: Findings) -> None:
+    """Report every holder of every node."""
+    held = [(node, name) for node in await tools.cluster.find(NODE) for name in holder_names(node)]
+    if not held:
+        findings.ok(NAME, "every node is free for a replacement")
+    for node, user_cluster in held:
+        holder = await examine_holder(tools, node, user_cluster)
+        if holder.state is HolderState.ACTIVE:
+            findings.ok(NAME, _evidence(node, holder))
+        else:
+            findings.warn(NAME, _evidence(node, holder), _remedy(node, holder))
+
+
+def _evidence(node: Object, holder: Holder) -> str:
+    name = holder.user_cluster
+    ways = {
+        "locked": exclusive_holder(node) == name,
+        "cordoned": HOLDER_PREFIX + name in cordon_holders(node),
+        "tainted": name in taint_holders(node),
+    }
+    how = " and ".join(way for way, applies in ways.items() if applies)
+    return f"the replacement of {name} has {how} {node['metadata']['name']}: {holder.why}"
+
+
+def _remedy(node: Object, holder: Holder) -> WayOut | str:
+    if holder.state is HolderState.UNKNOWN:
+        return _way_to_release(node, holder.user_cluster)
+    return REMEDIES[holder.state].format(user_cluster=holder.user_cluster)
+
+
+def _way_to_release(node: Object, user_cluster: str) -> WayOut:
+    name = node["metadata"]["name"]
+    keys = [prefix + user_cluster for prefix in (HOLDER_PREFIX, TAINT_PREFIX, RUN_PREFIX)]
+    keys += [EXCLUSIVE] if exclusive_holder(node) == user_cluster else []
+    commands = (
+        [kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")]
+        if taint_removal(node, user_cluster)
+        else []
+    )
+    if set(cordon_holders(node)) == {HOLDER_PREFIX + user_cluster}:
+        commands.append(kubectl("", "uncordon", name))
+    removals = [f"{key}-" for key in keys if key in node["metadata"]["annotations"]]
+    return WayOut(
+        sentence=f"only if no replacement of {user_cluster} is running or unfinished, release the node",
+        commands=[*commands, kubectl("", "annotate", "node", name, *removals)],
+    )

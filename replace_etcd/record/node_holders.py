@@ -1,0 +1,187 @@
+"""Finds out which replacements hold a node, and releases the node from holders that are provably gone.
+
+A replacement holds a node by annotations: the lock, its share of the cordon, and its share of the out-of-service taint.
+Nothing in Kubernetes removes them if the run is terminated, or if its namespace is deleted together with the record. A
+cordon keeps a pod from starting on data that must not serve, so every doubt leaves the node as it is.
+"""
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import Enum
+
+from pydantic import ValidationError
+from temporalio import activity
+
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, Object
+from replace_etcd.errors import Forbidden, Invalid
+from replace_etcd.kubernetes.edits.cordon import (
+    HOLDER_PREFIX,
+    RUN_PREFIX,
+    cordon_holders,
+    exclusive_holder,
+    uncordon,
+)
+from replace_etcd.kubernetes.edits.out_of_service import taint_holders
+from replace_etcd.kubernetes.edits.patches import tested
+from replace_etcd.models import Message
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.record import Record
+from replace_etcd.models.steps import LONG_AGO, Fence
+from replace_etcd.temporal.runs import Chain
+from replace_etcd.toolbox import Toolbox
+
+
+class HolderState(Enum):
+    """What has become of the replacement that holds a node."""
+
+    ACTIVE = "active"
+    GONE = "gone"  # nobody will release the node, and nothing needs its cordon
+    INTERRUPTED = "interrupted"  # the janitor releases the node, after it has restored everything else
+    UNFINISHED = "unfinished"  # the cordon stays until a person continues the replacement
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True)
+class Holder:
+    """A user cluster whose replacement holds a node."""
+
+    user_cluster: str
+    state: HolderState
+    why: str
+
+
+class LockingRun(Message):
+    """The run that has locked a node, as the node's annotation names it."""
+
+    temporal_cluster_id: str
+    temporal_namespace: str
+    workflow_id: str
+    first_run_id: str
+    run_id: str
+
+    def as_record(self) -> Record:
+        """Return a record with only the run's identity, which is all that Temporal is asked by."""
+        times = dict.fromkeys(("until", "started_at", "updated_at"), LONG_AGO)
+        empty = {"generation": 0, "phase": Phase.PREFLIGHT, "replica": "", "node": "", "member_id": ""}
+        return Record.model_validate(self.model_dump() | times | empty)
+
+
+def locking_run(tools: Toolbox, fence: Fence) -> str:
+    """Return the annotation that names this run."""
+    return LockingRun(
+        temporal_cluster_id=tools.temporal.cluster_id,
+        temporal_namespace=tools.temporal.namespace,
+        workflow_id=fence.workflow_id,
+        first_run_id=fence.first_run_id,
+        run_id=fence.run_id,
+    ).model_dump_json()
+
+
+def holder_names(node: Object) -> list[str]:
+    """Return the user clusters whose replacements have locked, cordoned or tainted the node."""
+    cordoning = {key.removeprefix(HOLDER_PREFIX) for key in cordon_holders(node)}
+    return sorted({exclusive_holder(node), *cordoning, *taint_holders(node)} - {""})
+
+
+async def read_record(tools: Toolbox, user_cluster: str) -> Record | None:
+    """Read a user cluster's record without taking it; None if there is none."""
+    config_map = await tools.cluster.get(CONFIG_MAP, tools.settings.record, user_cluster)
+    return Record.from_data(config_map["data"]) if config_map else None
+
+
+async def examine_holder(tools: Toolbox, node: Object, user_cluster: str) -> Holder:
+    """Find out what has become of a holder of the node. Read-only."""
+    try:
+        return Holder(user_cluster, *await _state_of(tools, node, user_cluster))
+    except Forbidden as error:
+        return Holder(user_cluster, HolderState.UNKNOWN, f"its state cannot be read: {error}")
+    except (ValidationError, KeyError):
+        return Holder(user_cluster, HolderState.UNKNOWN, "its record, or the node's annotation, is malformed")
+
+
+async def release_from_gone_holders(tools: Toolbox, node: Object, *, but: str = "") -> list[Holder]:
+    """Remove the lock, cordon and taint of each holder that is gone, and return those holders.
+
+    The patch applies only to the version of the node that was examined. A run that locks the node meanwhile writes its
+    own identity, so its lock is never removed.
+    """
+    released, name = [], node["metadata"]["name"]
+    for user_cluster in holder_names(node):
+        if user_cluster == but:
+            continue
+        holder = await examine_holder(tools, node, user_cluster)
+        if holder.state is not HolderState.GONE:
+            continue
+        guard = tested("/metadata/resourceVersion", node["metadata"]["resourceVersion"])
+        operations, _ = uncordon(node, HOLDER_PREFIX + user_cluster)
+        try:
+            node = await tools.cluster.patch(NODE, name, None, [guard, *operations])
+        except Invalid as error:
+            activity.logger.info(
+                f"{name} was not released from {user_cluster}, and is examined again: {error}"
+            )
+            break
+        activity.logger.warning(f"{name} was released from the replacement of {user_cluster}: {holder.why}")
+        released.append(holder)
+    return released
+
+
+async def _state_of(tools: Toolbox, node: Object, user_cluster: str) -> tuple[HolderState, str]:
+    deleted = HolderState.GONE, f"namespace {user_cluster} was deleted"
+    try:
+        record = await read_record(tools, user_cluster)
+    except Forbidden:  # the worker's RoleBinding is deleted with its namespace
+        if await _is_deleted(tools, user_cluster):
+            return deleted
+        raise
+    has_cordon = HOLDER_PREFIX + user_cluster in cordon_holders(node)
+    if record is not None:
+        return await _state_by_record(tools, record, has_cordon=has_cordon)
+    if await _is_deleted(tools, user_cluster):
+        return deleted
+    return await _state_by_annotation(tools, node, user_cluster, has_cordon=has_cordon)
+
+
+async def _state_by_annotation(
+    tools: Toolbox, node: Object, user_cluster: str, *, has_cordon: bool
+) -> tuple[HolderState, str]:
+    """A missing record alone proves nothing: a run that has removed its member writes the record again."""
+    annotation = node["metadata"]["annotations"].get(RUN_PREFIX + user_cluster)
+    if annotation is None:
+        return HolderState.UNKNOWN, "it has no record, and the node does not name its run"
+    run = LockingRun.model_validate_json(annotation)
+    if is_open := _unless_closed(await tools.runs.state_of(run.as_record()), run.workflow_id):
+        return is_open
+    why = f"{run.workflow_id} has ended, and its record was deleted"
+    pods = await tools.cluster.find(POD, user_cluster) if has_cordon else []
+    if waiting := [pod["metadata"]["name"] for pod in pods if not pod["spec"].get("nodeName")]:
+        return HolderState.UNFINISHED, f"{why}; without the cordon, {', '.join(waiting)} could start"
+    return HolderState.GONE, why
+
+
+async def _state_by_record(tools: Toolbox, record: Record, *, has_cordon: bool) -> tuple[HolderState, str]:
+    if record.taken_by_hand:
+        return HolderState.ACTIVE, f"{record.taken_by_hand} continues {record.workflow_id} by hand"
+    chain = Chain.CLOSED if record.outcome else await tools.runs.state_of(record)
+    if is_open := _unless_closed(chain, f"{record.workflow_id} (phase {record.phase.value})"):
+        return is_open
+    why = f"{record.workflow_id} has ended in phase {record.phase.value}"
+    if record.until > datetime.now(UTC):  # its last attempt may still send a change
+        return HolderState.INTERRUPTED, why
+    if not has_cordon:
+        return HolderState.GONE, why
+    if record.outcome or not tools.settings.janitor_interval_seconds:
+        return HolderState.UNFINISHED, "; ".join(filter(None, [why, record.reason]))
+    return HolderState.INTERRUPTED, why
+
+
+def _unless_closed(chain: Chain, run: str) -> tuple[HolderState, str] | None:
+    if chain is Chain.UNKNOWN:
+        return HolderState.UNKNOWN, f"Temporal does not say whether {run} has ended"
+    return None if chain is Chain.CLOSED else (HolderState.ACTIVE, f"{run} is running")
+
+
+async def _is_deleted(tools: Toolbox, namespace: str) -> bool:
+    """Whether the namespace is gone or terminating; no pod is created in either case."""
+    found = await tools.cluster.get(NAMESPACE, namespace)
+    return found is None or "deletionTimestamp" in found["metadata"]
