@@ -1,31 +1,70 @@
-"""Force-deletes the pod of an unresponsive node, after a person has confirmed that the machine is off.
+"""Moves the pod of an unresponsive node to another node, after a person has confirmed that the machine is off.
 
-Force-deletion removes the Pod object at once, even if the old process still writes to the volume. That is why the
-confirmation is required (docs/contract.md, One node, many user clusters).
+Force-deletion removes the Pod object at once, and the out-of-service taint detaches its volume at once, even if the old
+process still writes to the volume. That is why the confirmation is required (docs/contract.md, One node, many user
+clusters).
 """
 
-from replace_etcd.cluster import LEASE, NODE, POD
-from replace_etcd.errors import PreconditionFailed
+import time
+
+from replace_etcd.cluster import LEASE, NODE, POD, Object, Patch
+from replace_etcd.diagnosis.pod import BEING_CREATED
+from replace_etcd.diagnosis.waiting import explaining_timeout
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.kubernetes.edits.out_of_service import (
+    KEY,
+    is_out_of_service,
+    taint,
+    taint_holders,
+    untaint,
+    way_to_detach,
+)
+from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.placement.nodes import (
     NODE_LEASES,
     is_planned_node,
     lease_renewed_at,
     node_is_ready,
 )
-from replace_etcd.models.steps import NodeDownInput, StepResult
+from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import report_progress, step
 from replace_etcd.toolbox import Toolbox
 
+TURN_SECONDS = 120.0
+NODE_CHECK_SECONDS = 5.0
 PLACED_SECONDS = 180.0
 
 
 class DeadNodeActivities:
-    """The step that acts on the pod of a dead node."""
+    """The steps that act on a dead node and its pod."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
+
+    @step("taint {target.node} as out of service", attempt=60, total=400, undo=("uncordon_node",))
+    async def taint_dead_node(self, input: NodeDownInput) -> StepResult:
+        """Set the out-of-service taint, with an annotation that says who needs it and why. Done if the node has it.
+
+        Raises `PreconditionFailed` if the node has answered since the confirmation.
+        """
+        target = input.target
+        reason = f"{input.by} confirmed that the machine is off: {input.reason or '-'}"
+
+        def decide(node: Object | None) -> Patch:
+            if node is not None and (node_is_ready(node) or not is_planned_node(node, target)):
+                raise _answered(target)
+            return taint(node, target.user_cluster, reason) if node else []
+
+        async with fenced(self._tools, input) as attempt:
+            await self._must_still_be_down(target)
+            node = await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
+        if node is None:
+            return StepResult(note=f"nothing to do: {target.node} was deleted")
+        if target.user_cluster not in taint_holders(node):
+            return StepResult(note=f"somebody else has set the taint {KEY}, which stays")
+        return StepResult(note=f"{target.node} has the taint {KEY} until {target.replica} has started")
 
     @step(attempt=240, total=600, waits=True)
     async def delete_pod_of_dead_node(self, input: NodeDownInput) -> StepResult:
@@ -66,6 +105,70 @@ class DeadNodeActivities:
             note=f"{input.by} confirmed that {target.node} is off; {target.replica} is now on {where}"
         )
 
+    @step(
+        "wait until {target.replica} has started on another node",
+        attempt=TURN_SECONDS + 60,
+        total=900,
+        waits=True,
+        interruptible=True,
+    )
+    async def wait_for_moved_pod(self, input: StepInput) -> StepResult:
+        """Wait until the new pod has its volume and its container has started, then remove our out-of-service taint.
+
+        The taint is removed earlier if the node answers. A container that fails is left to the next plan's diagnosis.
+        Idempotent: the only change is the removal of a taint that this user cluster holds.
+        """
+        target, turn_ends = input.target, time.monotonic() + TURN_SECONDS
+        async with (
+            fenced(self._tools, input) as attempt,
+            explaining_timeout(self._tools, target, target.replica),
+        ):
+            while True:
+                waiting = (
+                    f"waiting for the container of {target.replica}{await self._advise(attempt, target)}"
+                )
+                report_progress(waiting)
+                if pod := await self._started_pod(target):
+                    break
+                if time.monotonic() > turn_ends:
+                    raise NotYet(waiting)
+            removed = "; the out-of-service taint is released" if await self._untaint(attempt, target) else ""
+        return StepResult(note=f"{target.replica} has its volume on {pod['spec']['nodeName']}{removed}")
+
+    async def _started_pod(self, target: ReplacementTarget) -> Object | None:
+        try:
+            return await self._tools.cluster.wait_for(
+                POD,
+                target.replica,
+                target.user_cluster,
+                lambda pod: pod is not None and _has_left_creation(pod, target),
+                seconds=NODE_CHECK_SECONDS,
+            )
+        except NotYet:
+            return None
+
+    async def _advise(self, attempt: Attempt, target: ReplacementTarget) -> str:
+        """Return what speeds up the wait. If the node has answered, remove our taint, and advise nothing."""
+        node = await self._tools.cluster.get(NODE, target.node)
+        if node is None:
+            return f"; a network volume leaves the deleted node {target.node} after six minutes"
+        if not is_planned_node(node, target) or await self._has_answered(node, target):
+            await self._untaint(attempt, target)
+            return ""
+        return "" if is_out_of_service(node) else f"; {way_to_detach(target.node)}"
+
+    async def _untaint(self, attempt: Attempt, target: ReplacementTarget) -> bool:
+        """Give up this user cluster's share of the taint; return whether it had a share."""
+        node = await self._tools.cluster.get(NODE, target.node)
+        if node is None or target.user_cluster not in taint_holders(node):
+            return False
+
+        def decide(found: Object | None) -> Patch:
+            return untaint(found, target.user_cluster) if found else []
+
+        await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide, found=node)
+        return True
+
     async def _delete(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Delete the failed pod, unless it is gone already or was scheduled on another node since the plan."""
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
@@ -81,10 +184,29 @@ class DeadNodeActivities:
         node = await self._tools.cluster.get(NODE, target.node)
         if not is_planned_node(node, target):
             raise PreconditionFailed(f"node {target.node} was re-created since the plan was made")
-        if node is None:
-            return
+        if node is not None and await self._has_answered(node, target):
+            raise _answered(target)
+
+    async def _has_answered(self, node: Object, target: ReplacementTarget) -> bool:
         lease = await self._tools.cluster.get(LEASE, target.node, NODE_LEASES)
-        if node_is_ready(node) or lease_renewed_at(lease) != target.node_lease:
-            raise PreconditionFailed(
-                f"node {target.node} has answered since somebody confirmed that it is off: nothing was deleted"
-            )
+        return node_is_ready(node) or lease_renewed_at(lease) != target.node_lease
+
+
+def _answered(target: ReplacementTarget) -> PreconditionFailed:
+    return PreconditionFailed(
+        f"node {target.node} has answered since somebody confirmed that it is off: nothing was deleted"
+    )
+
+
+def _has_left_creation(pod: Object, target: ReplacementTarget) -> bool:
+    """Whether etcd's container has started, or a container has failed. Both need the pod's volumes to be mounted."""
+    if pod["spec"].get("nodeName") == target.node and pod["metadata"]["uid"] == target.pod_uid:
+        return False
+    status = pod.get("status") or {}
+    for container in [*status.get("initContainerStatuses", []), *status.get("containerStatuses", [])]:
+        state = container.get("state") or {}
+        has_run = container["name"] == target.container and ("running" in state or "terminated" in state)
+        reason = (state.get("waiting") or {}).get("reason", "")
+        if has_run or container.get("restartCount") or reason not in BEING_CREATED:
+            return True
+    return False

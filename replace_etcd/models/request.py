@@ -140,10 +140,20 @@ class Resolution(Input):
 
 
 class SignedReason(Input):
-    """The argument of the updates `abort` and `confirm_node_down`."""
+    """The argument of the update `abort`: who has sent it, and why."""
 
     by: Who
     reason: FreeText = ""
+
+
+class NodeDown(SignedReason):
+    """The argument of the update `confirm_node_down`."""
+
+    out_of_service: bool = Field(
+        default=False,
+        description="taint the node as out of service until the pod has started, so that its volume moves at once",
+        exclude_if=lambda wanted: not wanted,  # workers of earlier releases refuse the field
+    )
 
 
 Word = SignedReason  # its released name

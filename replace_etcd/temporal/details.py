@@ -191,6 +191,11 @@ def dead_node(target: ReplacementTarget) -> str:
     problem = f"{target.node}, the node of {target.replica}, {state}"
     if target.volume_can_move:
         otherwise = "if you know that the machine is off, confirm it, and the pod moves to another node"
+        if not target.node_is_deleted:
+            otherwise += (
+                "; a network volume follows after six minutes, or at once if you confirm with --out-of-service, which"
+                " sets the taint node.kubernetes.io/out-of-service until the pod has started"
+            )
     elif target.volume_to_leave:
         otherwise = (
             "if you know that the machine is off, confirm it, and the replica starts elsewhere on a new volume;"

@@ -5,15 +5,16 @@ from typing import Any
 
 import pytest
 
-from activities import utility_pod
+from activities import dead_node, utility_pod
 from activities.dead_node import DeadNodeActivities
 from activities.node import NodeActivities
 from lab.kube_client import KubeClient
-from replace_etcd.cluster import LEASE, POD, Object
+from replace_etcd.cluster import LEASE, NODE, POD, Object
 from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.kubernetes.edits.out_of_service import KEY, OUR_TAINT, TAINT_PREFIX, taint, untaint
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult
+from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult, UncordonInput
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
@@ -151,3 +152,110 @@ async def test_a_utility_pod_is_left_to_the_return_of_its_node_on_the_way_back_o
     await scratch.node_says(dead.target.node, ready=True)
     with pytest.raises(NotYet):
         await dead.run(steps.delete_utility_pod, dead.input(StepInput, Phase.ROLLING_BACK))
+
+
+async def tainted(harness: ActivityHarness) -> StepResult:
+    input = harness.input(NodeDownInput, by="ann", reason="power is off")
+    return await harness.run(DeadNodeActivities(harness.tools).taint_dead_node, input)
+
+
+async def awaited(harness: ActivityHarness) -> StepResult:
+    return await harness.run(DeadNodeActivities(harness.tools).wait_for_moved_pod, harness.input(StepInput))
+
+
+async def out_of_service(harness: ActivityHarness) -> tuple[list[Object], list[str]]:
+    """Return the node's out-of-service taints, and the reasons in its annotations."""
+    node = await harness.cluster.get(NODE, harness.target.node)
+    assert node is not None
+    annotations = node["metadata"].get("annotations") or {}
+    return (
+        [each for each in node["spec"].get("taints") or [] if each["key"] == KEY],
+        [reason for key, reason in annotations.items() if key.startswith(TAINT_PREFIX)],
+    )
+
+
+@pytest.fixture
+async def moved(
+    dead: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
+) -> ActivityHarness:
+    """The new pod has a node, and no container yet. A wait gives up after one look."""
+    monkeypatch.setattr(dead_node, "TURN_SECONDS", 0.0)
+    monkeypatch.setattr(dead_node, "NODE_CHECK_SECONDS", 0.2)
+    await dead.cluster.delete(POD, dead.target.replica, scratch.namespace, uid=dead.target.pod_uid, grace=0)
+    await scratch.pod(dead.target.replica, nodeName=await scratch.node("elsewhere"))
+    dead.target = dead.target.model_copy(update={"container": "main"})
+    return dead
+
+
+async def container_is(harness: ActivityHarness, scratch: ScratchNamespace, **state: Object) -> None:
+    container = {
+        "name": "main",
+        "ready": False,
+        "restartCount": 0,
+        "image": "i",
+        "imageID": "i",
+        "state": state,
+    }
+    status = {"status": {"containerStatuses": [container]}}
+    await scratch.client.patch(
+        "pods", harness.target.replica, status, scratch.namespace, subresource="status"
+    )
+
+
+@pytest.mark.parametrize("state", [{"running": {}}, {"waiting": {"reason": "CrashLoopBackOff"}}])
+async def test_taint_stays_with_its_reason_until_the_container_has_started(
+    moved: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch, state: Object
+) -> None:
+    await container_is(moved, scratch, waiting={"reason": "ContainerCreating"})
+    with pytest.raises(NotYet, match=f"after six minutes.*kubectl taint node {moved.target.node} {KEY}="):
+        await awaited(moved)
+    await tainted(moved)
+    await tainted(moved)
+    with pytest.raises(NotYet) as caught:
+        await awaited(moved)
+    assert "kubectl taint" not in str(caught.value)
+    assert await out_of_service(moved) == (
+        [OUR_TAINT],
+        ["ann confirmed that the machine is off: power is off"],
+    )
+    await container_is(moved, scratch, **state)
+    monkeypatch.undo()
+    assert "taint is released" in (await awaited(moved)).note
+    assert await out_of_service(moved) == ([], [])
+
+
+async def test_taint_is_removed_and_not_advised_once_the_node_answers(moved: ActivityHarness) -> None:
+    await tainted(moved)
+    change = [{"op": "replace", "path": "/spec/renewTime", "value": LATER}]
+    await moved.cluster.patch(LEASE, moved.target.node, NODE_LEASES, change)
+    with pytest.raises(NotYet) as caught:
+        await awaited(moved)
+    assert "kubectl taint" not in str(caught.value)
+    with pytest.raises(PreconditionFailed, match="has answered since"):
+        await tainted(moved)
+    assert await out_of_service(moved) == ([], [])
+
+
+@pytest.mark.parametrize("is_ours", [True, False])
+async def test_rollback_removes_only_our_taint(dead: ActivityHarness, is_ours: bool) -> None:
+    theirs = [] if is_ours else [{"key": KEY, "value": "nodeshutdown", "effect": "NoSchedule"}]
+    await dead.cluster.patch(
+        NODE, dead.target.node, None, [{"op": "add", "path": "/spec/taints", "value": theirs}]
+    )
+    await tainted(dead)
+    assert (await out_of_service(dead))[0] == (theirs or [OUR_TAINT])
+    await dead.run(NodeActivities(dead.tools).uncordon_node, dead.input(UncordonInput, Phase.ROLLING_BACK))
+    assert await out_of_service(dead) == (theirs, [])
+
+
+async def test_last_replacement_removes_a_shared_taint(dead: ActivityHarness) -> None:
+    await tainted(dead)
+    node = await dead.cluster.get(NODE, dead.target.node)
+    assert node is not None
+    await dead.cluster.patch(NODE, dead.target.node, None, taint(node, "other", "off"))
+    await dead.run(NodeActivities(dead.tools).uncordon_node, dead.input(UncordonInput, Phase.ROLLING_BACK))
+    assert await out_of_service(dead) == ([OUR_TAINT], ["off"])
+    node = await dead.cluster.get(NODE, dead.target.node)
+    assert node is not None
+    await dead.cluster.patch(NODE, dead.target.node, None, untaint(node, "other"))
+    assert await out_of_service(dead) == ([], [])

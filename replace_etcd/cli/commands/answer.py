@@ -14,7 +14,7 @@ from replace_etcd.cli import completion, connection, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command
 from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.models import Input
-from replace_etcd.models.request import Approval, Resolution, SignedReason
+from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.answer_commands import user_cluster_of
 
@@ -23,8 +23,12 @@ ARGUMENTS: dict[str, type[Input]] = {
     "decline": Approval,
     "resolve": Resolution,
     "abort": SignedReason,
-    "confirm_node_down": SignedReason,
+    "confirm_node_down": NodeDown,
 }
+SLOW_DETACH = (
+    "a network volume leaves the node only after six minutes, unless the node has the taint"
+    " node.kubernetes.io/out-of-service; a replacement that waits for its volume shows the command"
+)
 TIMEOUT = timedelta(seconds=60)
 
 ChoiceName = Literal["retry", "abandon"]
@@ -93,6 +97,15 @@ async def confirm_node_down(
     name: Name,
     by: By = None,
     reason: Annotated[str, typer.Option(help="How you know that the machine is off.", show_default=False)],
+    out_of_service: Annotated[
+        bool,
+        typer.Option(
+            "--out-of-service",
+            help="Taint the node as out of service until the pod has started, so that a network volume moves at"
+            " once instead of after six minutes. Kubernetes then also force-deletes the node's other terminating"
+            " pods, and detaches their volumes.",
+        ),
+    ] = False,
 ) -> int:
     """Confirm that the machine of the failed member is off.
 
@@ -100,10 +113,14 @@ async def confirm_node_down(
     sure that the machine is off: otherwise the old and the new pod could write
     to the volume at the same time.
     """
-    return await send_answer(name, "confirm_node_down", {"by": by or login_name(), "reason": reason})
+    fields = {"by": by or login_name(), "reason": reason, "out_of_service": out_of_service}
+    code = await send_answer(name, "confirm_node_down", fields)
+    if not out_of_service:
+        Console(soft_wrap=True, highlight=False).print(SLOW_DETACH, markup=False)
+    return code
 
 
-async def send_answer(name: str, update: str, fields: Mapping[str, str | None]) -> int:
+async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> int:
     """Send the answer, and wait until a worker has accepted or rejected it."""
     argument = requests.validated(ARGUMENTS[update], fields)
     async with connection.connect() as client:

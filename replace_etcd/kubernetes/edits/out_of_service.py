@@ -1,0 +1,76 @@
+"""Sets and removes the taint with which Kubernetes detaches the volumes of a dead node at once.
+
+Without the taint a volume stays attached for six minutes after its pod is gone
+(https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown). Kubernetes looks
+only at the taint's key, so the effect is NoSchedule, which evicts no pod. But while the node is not Ready, Kubernetes
+force-deletes every pod on it that is terminating, and detaches those pods' volumes, too. So the taint needs the
+confirmation that the machine is off.
+
+Each replacement that needs the taint has an annotation with the reason, and the last one removes the taint.
+"""
+
+from replace_etcd.cluster import Object, Patch
+from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.models.way_out import WayOut
+
+KEY = "node.kubernetes.io/out-of-service"
+OUR_TAINT = {"key": KEY, "value": "replace-etcd", "effect": "NoSchedule"}
+TAINT_PREFIX = "replace-etcd/off."
+
+
+def is_out_of_service(node: Object) -> bool:
+    """Whether the node has the taint, whoever has set it."""
+    return any(taint["key"] == KEY for taint in _taints(node))
+
+
+def taint_holders(node: Object) -> set[str]:
+    """Return the user clusters whose replacements need the taint."""
+    return {key.removeprefix(TAINT_PREFIX) for key in _annotations(node) if key.startswith(TAINT_PREFIX)}
+
+
+def taint(node: Object, user_cluster: str, reason: str) -> Patch:
+    """Return the patch that sets the taint for this user cluster; empty if it is set, also by somebody else."""
+    if is_out_of_service(node) and (OUR_TAINT not in _taints(node) or user_cluster in taint_holders(node)):
+        return []
+    return [
+        added("/metadata/annotations", {**_annotations(node), TAINT_PREFIX + user_cluster: reason}),
+        added("/spec/taints", [*_other_taints(node), OUR_TAINT]),
+    ]
+
+
+def untaint(node: Object, user_cluster: str) -> Patch:
+    """Return the patch that removes this user cluster's annotation, and with the last annotation the taint."""
+    if user_cluster not in taint_holders(node):
+        return []
+    kept = {key: value for key, value in _annotations(node).items() if key != TAINT_PREFIX + user_cluster}
+    return [added("/metadata/annotations", kept), *taint_removal(node, user_cluster)]
+
+
+def taint_removal(node: Object, user_cluster: str) -> Patch:
+    """Return the patch that removes the taint, if it is ours and only this user cluster needs it."""
+    if taint_holders(node) == {user_cluster} and OUR_TAINT in _taints(node):
+        return [added("/spec/taints", _other_taints(node))]
+    return []
+
+
+def way_to_detach(node: str) -> WayOut:
+    """Return the remedy for a volume that is still attached to a machine that is confirmed to be off."""
+    return WayOut(
+        sentence=f"a network volume leaves {node} only after six minutes, or at once with this taint",
+        commands=[kubectl("", "taint", "node", node, f"{KEY}=nodeshutdown:NoSchedule")],
+        afterwards="the taint also frees the volumes of the node's other terminating pods, and has to be removed"
+        " before the machine is turned on again",
+    )
+
+
+def _annotations(node: Object) -> dict[str, str]:
+    return node["metadata"].get("annotations") or {}
+
+
+def _taints(node: Object) -> list[Object]:
+    return node["spec"].get("taints") or []
+
+
+def _other_taints(node: Object) -> list[Object]:
+    return [each for each in _taints(node) if each != OUR_TAINT]
