@@ -8,6 +8,7 @@ from replace_etcd.cluster import PDB, Object
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, read_etcd
@@ -24,6 +25,7 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     with_names,
 )
+from replace_etcd.preflight.node_holders import report_all_node_holders
 from replace_etcd.preflight.state import Findings
 from replace_etcd.preflight.stateful_set.budget import find_budget
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
@@ -43,7 +45,14 @@ class DoctorActivities:
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:
         """Run every check of the worker's setup. An error in a check is reported as a refusal, and the others run."""
         findings = Findings()
-        checks = [self._admin_cluster, self._rights, self._janitor, self._stop, self._settings]
+        checks = [
+            self._admin_cluster,
+            self._rights,
+            self._janitor,
+            self._stop,
+            self._node_lock,
+            self._settings,
+        ]
         if request.user_cluster:
             checks += [self._user_cluster]
         for check in checks:
@@ -95,6 +104,9 @@ class DoctorActivities:
             f"ask who created it; deleting ConfigMap {self._tools.settings.stop_config_map} lifts the stop"
         )
         findings.judge("stop for the fleet", reason is None, reason or "replacements are allowed", way_out)
+
+    async def _node_lock(self, findings: Findings, _: str) -> None:
+        await report_all_node_holders(self._tools, findings)
 
     async def _settings(self, findings: Findings, _: str) -> None:
         settings = self._tools.settings
@@ -148,7 +160,7 @@ class DoctorActivities:
             stateful_set["metadata"]["namespace"],
             [template],
             name,
-            first_pod=f"{stateful_set['metadata']['name']}-0",
+            first_pod=first_pod(stateful_set),
         )
         where = f"StatefulSet {stateful_set['metadata']['name']}, container {name}"
         if (etcd := read_etcd(stateful_set, config_maps)) and not etcd.joining.edits_flag:

@@ -261,4 +261,4 @@ def _would_recreate_pod(stateful_set: Object, target: ReplacementTarget) -> bool
     """Whether the StatefulSet is not scaled below the pod's ordinal."""
     spec = stateful_set["spec"]
     first = (spec.get("ordinals") or {}).get("start", 0)
-    return bool(target.ordinal < first + spec["replicas"])
+    return bool(first <= target.ordinal < first + spec["replicas"])

@@ -20,7 +20,7 @@ from workflows.replacement.runbook import replace_member
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import ApprovedPlan
-    from replace_etcd.models.request import Approval, ReplacementRequest, Resolution, SignedReason
+    from replace_etcd.models.request import Approval, NodeDown, ReplacementRequest, Resolution, SignedReason
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 
 MAX_UTILITY_POD_RECREATIONS = 3
@@ -136,7 +136,7 @@ class ReplaceEtcdReplica:
         self._run.questions.resolve(resolution)
 
     @workflow.update(name="confirm_node_down")
-    async def confirm_node_down(self, reason: SignedReason) -> None:
+    async def confirm_node_down(self, reason: NodeDown) -> None:
         """Confirm that the machine of the failed replica is off, so that its pod may be deleted by force."""
         self._run.questions.confirm_node_down(reason)
 
@@ -160,7 +160,7 @@ class ReplaceEtcdReplica:
         self._run.questions.must_wait_for(f"resolve {resolution.choice.value}")
 
     @confirm_node_down.validator
-    def _may_confirm_node_down(self, reason: SignedReason) -> None:
+    def _may_confirm_node_down(self, reason: NodeDown) -> None:
         del reason
         self._run.questions.must_wait_for("confirm_node_down")
 

@@ -33,7 +33,7 @@ with workflow.unsafe.imports_passed_through():
         worst_outcome,
     )
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.request import Approval, Resolution, SignedReason
+    from replace_etcd.models.request import Approval, NodeDown, Resolution
     from replace_etcd.models.result import Outcome, Progress
     from replace_etcd.temporal.failed_replicas import page
     from replace_etcd.temporal.text_limits import show_page
@@ -86,7 +86,7 @@ class ReplaceFailedReplicas:
             await replicas.find()
             self._audit_replica_count()
         while found := replicas.at(Stage.FOUND)[:PLANS_AT_ONCE]:
-            await asyncio.gather(*(replicas.plan(each) for each in found))
+            await replicas.plan(found)
             self._publish()
             await self._continue_as_new_if_needed()
         planned = replicas.at(Stage.PLANNED)
@@ -219,7 +219,7 @@ class ReplaceFailedReplicas:
         self._approval.resolve(resolution)
 
     @workflow.update(name="confirm_node_down")
-    async def confirm_node_down(self, reason: SignedReason) -> None:
+    async def confirm_node_down(self, reason: NodeDown) -> None:
         """Confirm that the machine is off, for every replica on that node."""
         self._approval.confirm_node_down(reason)
 
@@ -244,7 +244,7 @@ class ReplaceFailedReplicas:
         self._approval.must_wait_for(f"resolve {resolution.choice.value}")
 
     @confirm_node_down.validator
-    def _may_confirm_node_down(self, reason: SignedReason) -> None:
+    def _may_confirm_node_down(self, reason: NodeDown) -> None:
         del reason
         self._approval.must_wait_for("confirm_node_down")
 

@@ -39,6 +39,9 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]  # optional: without it, a node stays locked if its holder's namespace is deleted
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -18,7 +18,7 @@ from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Input, Message
-from replace_etcd.models.request import Approval, Choice, FreeText, Resolution, SignedReason, Who
+from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Resolution, SignedReason, Who
 from replace_etcd.temporal import replacements, search_attributes
 
 IGNORED = "ignored: the name of the token is always used"
@@ -32,10 +32,18 @@ class ApprovalBody(Input):
 
 
 class ReasonBody(Input):
-    """The body of abort and confirm-node-down."""
+    """The body of abort."""
 
     reason: FreeText = ""
     by: Who | None = Field(default=None, description=IGNORED)
+
+
+class NodeDownBody(ReasonBody):
+    """The body of confirm-node-down."""
+
+    out_of_service: bool = Field(
+        default=False, description=NodeDown.model_fields["out_of_service"].description
+    )
 
 
 class ResolveBody(ReasonBody):
@@ -71,6 +79,8 @@ async def answer(
     """Abort, resolve, or confirm that the node is down."""
     found = await lookup.find(services, name)
     argument: Input = SignedReason(by=caller.name, reason=body.reason)
+    if isinstance(body, NodeDownBody):
+        argument = NodeDown(by=caller.name, reason=body.reason, out_of_service=body.out_of_service)
     if isinstance(body, ResolveBody):
         argument = Resolution(choice=body.choice, by=caller.name, reason=body.reason)
     return await _send(services, found, caller, update, argument)

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field, StringConstraints
 
 from replace_etcd.api import answer_routes as answers
 from replace_etcd.api import idempotent_start, lookup
-from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, ReasonBody, ResolveBody
+from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, NodeDownBody, ReasonBody, ResolveBody
 from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
 from replace_etcd.api.services import InjectedServices, temporal_errors
@@ -226,7 +226,7 @@ async def abort(
     responses=documented(404, 409),
 )
 async def confirm_node_down(
-    services: InjectedServices, caller: Approver, id: Id, reason: ReasonBody | None = None
+    services: InjectedServices, caller: Approver, id: Id, reason: NodeDownBody | None = None
 ) -> AnswerResponse:
     """Accepted only while the replacement waits for it. The pod is then force-deleted and starts on another node."""
-    return await answers.answer(services, id, caller, "confirm_node_down", reason or ReasonBody())
+    return await answers.answer(services, id, caller, "confirm_node_down", reason or NodeDownBody())

@@ -9,8 +9,8 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.placement.resources import quantity
 from replace_etcd.kubernetes.pods.missing_pod import way_to_create
+from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut

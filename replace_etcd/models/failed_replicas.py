@@ -10,6 +10,7 @@ from typing import Annotated
 from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Input, Message
+from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
     Approval,
@@ -17,14 +18,14 @@ from replace_etcd.models.request import (
     FreeText,
     JoinAs,
     Limits,
+    NodeDown,
     NodeName,
     PdbMode,
     ReplacementRequest,
-    SignedReason,
 )
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
 from replace_etcd.models.steps import LONG_AGO, StepResult
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import IfSet, ReplacementTarget
 
 WORKFLOW_TYPE = "ReplaceFailedReplicas"
 ID_PREFIX = "replace-failed-etcd."
@@ -156,13 +157,15 @@ class Continued(Message):
     replicas: list[FailedReplica] = []
     not_seen: list[str] = []
     approved: Approval | None = None
-    node_down: SignedReason | None = None
+    node_down: NodeDown | None = None
     incomplete: int = 0
     """How many replacements have failed after the removal since somebody last answered `retry`."""
     refused: int = 0
     told: int = 0
     """How many events the earlier runs have written to the audit trail."""
     admin_cluster: str = ""
+    volume_demands: IfSet[list[VolumeDemand]] = []
+    """The free volumes that the planned replicas need."""
 
 
 class FailedReplicasResult(ReplacementResult):
@@ -208,7 +211,7 @@ class ApprovedPlan(Message):
     digest: str
     digest_without_node: str = ""
     approval: Approval
-    node_down: SignedReason | None = None
+    node_down: NodeDown | None = None
     lost_lease: str | None = None
 
 

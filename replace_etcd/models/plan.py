@@ -101,6 +101,8 @@ class Plan(Message):
     checks: list[Check]
     actions: list[str]
     drained: list[DrainedPod] = []
+    free_volumes: IfSet[list[str]] = []
+    """With `new_volume`: the PersistentVolumes of which the replica needs one; empty if a volume is provisioned."""
     target: ReplacementTarget | None = Field(default=None, alias="pins")
     for_steps: IfSet[dict[str, Any]] = {}
     """Fields of the target that are measured, or only configure replace-etcd's own Pods. No approval covers them."""

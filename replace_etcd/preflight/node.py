@@ -13,6 +13,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.members.resume import is_half_done
+from replace_etcd.preflight.node_holders import check_node_holders
 from replace_etcd.preflight.objects import find_certificates
 from replace_etcd.preflight.pods.drain import check_drain, check_eviction, check_neighbours
 from replace_etcd.preflight.pods.new_pod import check_new_pod
@@ -26,7 +27,7 @@ async def check_node(state: PreflightState) -> None:
     """Check the failed pod's volume and node, its eviction, the drain, and everything that the new pod needs."""
     await run_check(state, _volume, find_certificates, find_node)
     if state.node:
-        await run_check(state, check_readiness)
+        await run_check(state, check_readiness, check_node_holders)
     if state.node and state.joins_only and not state.node_ready and state.replica not in state.statuses:
         await run_check(state, look_elsewhere)
     if state.node and not state.joins_only:

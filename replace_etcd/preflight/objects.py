@@ -8,6 +8,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, stateful_set_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
@@ -219,7 +220,7 @@ async def _read_config_maps(state: PreflightState, template: Object) -> None:
         state.namespace,
         specs,
         state.container,
-        first_pod=f"{state.stateful_set_name}-0",
+        first_pod=first_pod(state.stateful_set),
     )
     target = state.record.target if state.record else None
     if (

@@ -119,6 +119,7 @@ def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
         checks=state.findings.checks,
         actions=actions_of(state.request, target) if target else [],
         drained=state.drained,
+        free_volumes=state.free_volumes,
         target=target.model_copy(update=unset) if target else None,
         for_steps=for_steps,
         members=state.members,

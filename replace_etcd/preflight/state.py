@@ -119,6 +119,7 @@ class PreflightState:
     volume_can_move: bool = False
     volume_to_leave: str = ""
     """The PersistentVolume that only the dead node can use, if the replica is to start elsewhere on a new volume."""
+    free_volumes: list[str] = field(default_factory=list)
     volume_is_lost: bool = False
     """Whether no Ready node can use the failed pod's volume, and the request allows a new volume."""
     drained: list[DrainedPod] = field(default_factory=list)

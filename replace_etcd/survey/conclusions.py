@@ -10,7 +10,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.quorum import quorum, tolerance
-from replace_etcd.kubernetes.edits.stateful_set import is_below
+from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.pods.member_pods import LONGEST_REASON, MemberPod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.survey import (
@@ -111,7 +111,10 @@ def with_other_revision(stateful_set: Object, pods: dict[str, MemberPod]) -> lis
     return [
         name
         for name, pod in pods.items()
-        if pod.ready and revision and pod.revision != revision and not is_below(name, strategy)
+        if pod.ready
+        and revision
+        and pod.revision != revision
+        and not is_below_partition(name, stateful_set, strategy)
     ]
 
 

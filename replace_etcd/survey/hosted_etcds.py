@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.shapes.config_maps import names_in, read_config_maps
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.discovery import HostedEtcd
@@ -49,7 +50,7 @@ async def with_options(tools: Toolbox, etcd: HostedEtcd, stateful_set: Object) -
     if not names_in(spec, etcd.container):
         return etcd
     config_maps = await read_config_maps(
-        tools.cluster, etcd.namespace, [spec], etcd.container, first_pod=f"{etcd.name}-0"
+        tools.cluster, etcd.namespace, [spec], etcd.container, first_pod=first_pod(stateful_set)
     )
     return read_etcd(stateful_set, config_maps) or etcd
 

@@ -6,6 +6,7 @@ A small server stands for the API server: it notes who asks, and refuses whom it
 import json
 import ssl
 from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -61,7 +62,9 @@ class Server:
     def kubeconfig(self, user: dict[str, Any], **cluster: Any) -> str:
         """A kubeconfig for this server, in a directory that is not the working directory."""
         content = {
-            "clusters": [{"name": "c", "cluster": {"server": self.url, **cluster}}],
+            "clusters": [
+                {"name": "c", "cluster": {"server": self.url, "certificate-authority": "ca.crt", **cluster}}
+            ],
             "users": [{"name": "ann", "user": user}],
             "contexts": [{"name": "x", "context": {"cluster": "c", "user": "ann"}}],
             "current-context": "x",
@@ -85,36 +88,47 @@ class Server:
         return [who for who, _ in self.asked]
 
 
+@asynccontextmanager
+async def serving(directory: Path, answer: Any) -> AsyncIterator[str]:
+    """Serve with TLS, and yield the URL; the authority is in `ca.crt`."""
+    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert(NAME, "127.0.0.1").configure_cert(context)
+    authority.cert_pem.write_to_path(directory / "ca.crt")
+    running = RawTestServer(answer)
+    await running.start_server(ssl=context)
+    try:
+        yield f"https://127.0.0.1:{running.port}"
+    finally:
+        await running.close()
+
+
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
     made = Server(tmp_path)
-    async with RawTestServer(made.answer) as running:
-        made.url = f"http://{running.host}:{running.port}"
+    async with serving(tmp_path, made.answer) as made.url:
         yield made
 
 
-@pytest.fixture
-async def secure(tmp_path: Path) -> AsyncIterator[Server]:
-    """The same with TLS; its authority is in `ca.crt`."""
-    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert(NAME, "127.0.0.1").configure_cert(context)
-    authority.cert_pem.write_to_path(tmp_path / "ca.crt")
-    made = Server(tmp_path)
-    running = RawTestServer(made.answer)
-    await running.start_server(ssl=context)
-    made.url = f"https://127.0.0.1:{running.port}"
-    yield made
-    await running.close()
+async def test_no_credentials_are_sent_over_plain_http_and_the_refusal_says_so(server: Server) -> None:
+    async with RawTestServer(server.answer) as plain:
+        server.url = f"http://{plain.host}:{plain.port}"
+        kubeconfig = server.kubeconfig({"token": "secret"})
+        assert await server.seen(kubeconfig) == ["", ""]
+        server.known = bool
+        cluster = await connect(kubeconfig, None)
+        with pytest.raises(Unauthenticated, match=r"no credentials are sent over plain HTTP; .* https://"):
+            await cluster.version()
+        await cluster.close()
 
 
-async def test_the_name_in_the_certificate_and_the_path_hold_for_commands_too(secure: Server) -> None:
-    secure.url += "/v1/cluster/"
+async def test_the_name_in_the_certificate_and_the_path_hold_for_commands_too(server: Server) -> None:
+    server.url += "/v1/cluster/"
     options = {"certificate-authority": "ca.crt", "tls-server-name": NAME}
-    await secure.seen(secure.kubeconfig({"token": "t"}, **options))
+    await server.seen(server.kubeconfig({"token": "t"}, **options))
     paths = ["/v1/cluster/api/v1/namespaces/n/pods/p/exec", "/v1/cluster/version"]
-    assert [path for _, path in secure.asked] == paths
+    assert [path for _, path in server.asked] == paths
     cluster = await connect(
-        secure.kubeconfig({"token": "t"}, **options | {"tls-server-name": "x.example"}), None
+        server.kubeconfig({"token": "t"}, **options | {"tls-server-name": "x.example"}), None
     )
     with pytest.raises(Unreachable, match=r"x\.example"):
         await cluster.version()
@@ -123,22 +137,22 @@ async def test_the_name_in_the_certificate_and_the_path_hold_for_commands_too(se
     await cluster.close()
 
 
-async def test_the_token_of_the_pod_is_read_again(secure: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_token_of_the_pod_is_read_again(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """The kubelet replaces it every hour or so."""
-    host, port = secure.url.removeprefix("https://").split(":")
+    host, port = server.url.removeprefix("https://").split(":")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", host)
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", port)
-    token = secure.directory / "token"
+    token = server.directory / "token"
     monkeypatch.setattr(incluster_config, "SERVICE_TOKEN_FILENAME", str(token))
-    monkeypatch.setattr(incluster_config, "SERVICE_CERT_FILENAME", str(secure.directory / "ca.crt"))
+    monkeypatch.setattr(incluster_config, "SERVICE_CERT_FILENAME", str(server.directory / "ca.crt"))
     monkeypatch.setattr(admin_access, "SERVICE_TOKEN_FILENAME", str(token))
     token.write_text("one")
 
     def renewed() -> None:
         token.write_text("two")
-        secure.known = lambda who: who == "two"
+        server.known = lambda who: who == "two"
 
-    assert await secure.seen("", renewed) == ["one", "one", "one", "two", "two"]
+    assert await server.seen("", renewed) == ["one", "one", "one", "two", "two"]
 
 
 async def test_a_token_file_is_read_again_after_a_401(server: Server) -> None:
@@ -217,6 +231,7 @@ async def test_a_plugin_is_run_again_after_a_401_and_its_words_are_passed_on(ser
 async def test_oidc_tokens_are_renewed_and_written_back(server: Server) -> None:
     config = {
         "idp-issuer-url": server.url,
+        "idp-certificate-authority": "ca.crt",
         "client-id": "k8s",
         "refresh-token": "refresh-0",
         "id-token": "id-0",
@@ -269,8 +284,7 @@ async def test_who_has_no_credentials_is_told_so_though_anybody_may_read_the_ver
             return web.json_response({"status": {"allowed": False}})
         return web.json_response({"reason": "Forbidden", "message": what}, status=403)
 
-    async with RawTestServer(answer) as running:
-        server.url = f"http://{running.host}:{running.port}"
+    async with serving(server.directory, answer) as server.url:
         known = await connect(server.kubeconfig({"token": "known"}), None)
         assert await known.version_for_identity() == "v1.34.4"
         await known.close()
@@ -287,8 +301,7 @@ async def test_a_user_may_act_as_another_one(server: Server) -> None:
         headers.update({key: request.headers.getall(key) for key in request.headers if "Impersonate" in key})
         return web.Response(text=json.dumps({"gitVersion": ""}))
 
-    async with RawTestServer(note) as running:
-        server.url = f"http://{running.host}:{running.port}"
+    async with serving(server.directory, note) as server.url:
         cluster = await connect(server.kubeconfig({"as": "ops", "as-groups": ["a", "b"]}), None)
         await cluster.version()
         await cluster.close()

@@ -14,6 +14,7 @@ from replace_etcd.preflight.credentials.rights import (
     check_rights,
     copy_rights,
     event_rights,
+    lock_rights,
     log_rights,
     name_rights,
     new_volume_rights,
@@ -38,7 +39,7 @@ async def until(
     scratch: ScratchNamespace,
     harness: ActivityHarness,
     holds: Callable[[Check], bool],
-    warnings: int = 3,
+    warnings: int = 4,
     flag: FlagPlace = IN_ARGUMENTS,
 ) -> Check:
     """Ask until the authorizer has heard of the new rules, and once more: it may hear of them between two questions."""
@@ -80,6 +81,7 @@ async def test_each_right_that_is_missing_is_named_and_no_other(
         [
             *event_rights(scratch.namespace),
             *log_rights(scratch.namespace),
+            *lock_rights(),
             *template_rights(scratch.namespace),
         ],
     )
@@ -117,6 +119,7 @@ async def test_the_rights_for_what_is_optional_are_named(
         for whom, wanted in (
             ("people", event_rights(space)),
             ("the diagnosis", log_rights(space)),
+            ("node locks", lock_rights()),
             ("checks", template_rights(space)),
             ("names", name_rights(space)),
         )

@@ -373,7 +373,9 @@ class TestAnswers:
             resolve = await api.post(
                 f"/v1/replacements/{run_id}/resolve", {"choice": "retry", "reason": "now"}, "bob"
             )
-            node = await api.post(f"/v1/replacements/{run_id}/confirm-node-down", None, "bob")
+            node = await api.post(
+                f"/v1/replacements/{run_id}/confirm-node-down", {"out_of_service": True}, "bob"
+            )
             abort = await api.post(
                 f"/v1/replacements/{run_id}/abort", {"reason": "wrong one", "by": "eve"}, "bob"
             )
@@ -386,6 +388,7 @@ class TestAnswers:
         rejected = [event.data for event in await api.audit(run_id) if event.kind == "rejected"]
         assert [one["update"] for one in rejected] == ["resolve", "confirm_node_down", "abort"]
         assert rejected[0]["said"] == {"choice": "retry", "by": "bob", "reason": "now"}
+        assert rejected[1]["said"] == {"by": "bob", "reason": "", "out_of_service": True}
 
     async def test_unknown_run_is_not_found(self, api: Api) -> None:
         for path in ("", "/audit"):

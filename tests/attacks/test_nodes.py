@@ -37,12 +37,12 @@ async def test_a_node_that_another_replacement_has_is_waited_for_in_sight_of_all
     """Nothing of the user cluster changes meanwhile: the budget stands, the template is as it was."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
-        await annotate(product, EXCLUSIVE, "user-cluster-2")
+        await annotate(product, EXCLUSIVE, "default")  # a lock ends if its namespace does not exist
         before, pods = await stateful_set(product), await pod_uids(product)
         handle = await product.start()
         await product.reach(handle, "take_node")
         assert (await product.progress(handle)).phase is Phase.WAITING_FOR_NODE
-        await _says(handle, "which the replacement of user-cluster-2 has")
+        await _says(handle, "which the replacement of default has")
         assert (await stateful_set(product))["spec"] == before["spec"]
         assert await pod_uids(product) == pods
         assert (await product.lab.report()).judgement.seconds_without_pdb == 0

@@ -100,6 +100,20 @@ async def test_confirm_node_down_requires_a_reason(
     assert "--reason" in silent.err
     assert taken.code == 0
     assert script.inputs["delete_pod_of_dead_node"]["reason"] == "power is off"
+    assert "node.kubernetes.io/out-of-service" in taken.out
+    assert "taint_dead_node" not in script.calls
+
+
+async def test_confirm_node_down_can_request_the_taint(
+    client: Client, terminal: Terminal, script: Script, user_cluster: str
+) -> None:
+    script.answers["preflight"] = PreflightResult(plan=NODE_DOWN)
+    async with working(client, script):
+        run = await waiting(client, script, user_cluster, "node")
+        script.answers["preflight"] = PreflightResult(plan=PLAN)
+        await terminal("confirm-node-down", user_cluster, "--reason", "off", "--out-of-service")
+        await run.result()
+    assert "taint_dead_node" in script.calls
 
 
 async def test_answer_is_not_sent_if_it_cannot_be_received(

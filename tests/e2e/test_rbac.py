@@ -22,6 +22,7 @@ from replace_etcd.preflight.credentials.rights import (
     Right,
     copy_rights,
     event_rights,
+    lock_rights,
     name_rights,
     new_volume_rights,
     rights,
@@ -78,8 +79,10 @@ async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path, 
         await until(lambda: _describe_tells_the_story(who, tmp_path), within=WITHIN)
     replaced(result, report)
     assert permissions(result.plan).verdict is Verdict.OK  # type: ignore[arg-type]
-    assert who.refused() == set()
+    holders_record = f"get /api/v1/namespaces/{OTHER_NAMESPACE}/configmaps/{Settings().record}"
+    assert who.refused() == {holders_record}  # the account has no rights in that namespace
     wanted = [*rights(Settings(), NAMESPACE, whole_node=True), *copy_rights(Settings(), NAMESPACE)]
+    wanted += lock_rights()
     assert who.unused(wanted) == {EXEC_FROM_1_35, AFTER_A_WATCH}
 
 

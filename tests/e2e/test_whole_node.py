@@ -10,7 +10,8 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE, break_lab
 from replace_etcd.cli.exits import Exit
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import NODE as NODES
+from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.survey import WORKFLOW_TYPE, Survey
 from replace_etcd.temporal import replacements
@@ -18,6 +19,7 @@ from tests.support.another_user_cluster import AnotherUserCluster
 from tests.support.deleted_node import delete_node, delete_pods
 from tests.support.holds import waiting
 from tests.support.product import NAMESPACE, WITHIN, ProductHarness, as_before, product_in_lab, replaced
+from tests.support.worker_account import identity, product_with_account
 
 NODE = "node-2"
 ON_THE_NETWORK = LabOptions(shapes=("network-disks", "soft-anti-affinity"))
@@ -72,9 +74,12 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
         await lose(product, NODE)
         run = await start(product, node=NODE)
         assert "confirm_node_down" in (await waiting(run)).choices
-        await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
+        await run.execute_update(
+            "confirm_node_down", {"by": "ann", "reason": "no power", "out_of_service": True}
+        )
         await run.execute_update("approve", {"approver": "ann"})
         (one,) = (await run.result()).replicas
+        assert "out-of-service" not in str((await product.cluster.get(NODES, NODE) or {})["spec"])
         pod = await product.cluster.get(POD, one.replica, NAMESPACE)
         report = await product.judgement()
     assert (one.node, one.state) == (NODE, "recovered")
@@ -171,3 +176,34 @@ async def test_after_a_dead_node_all_user_clusters_are_back_but_the_one_that_is_
             assert await other.serves()
             assert NODE not in (await other.places()).values()
         assert (await product.judgement()).judgement.lost_writes == 0
+
+
+@pytest.mark.needs("time", "kubectl")
+async def test_plan_of_a_node_creates_nothing(tmp_path: Path) -> None:
+    """With `imagePullPolicy: Always` a start needs a trial Pod. The API server's audit log shows every request."""
+    async with (
+        identity("real", tmp_path, whole_node=True) as who,
+        product_with_account(who, tmp_path) as product,
+    ):
+        await product.destroy()
+        always = [
+            {"op": "replace", "path": "/spec/updateStrategy", "value": {"type": "OnDelete"}},
+            {"op": "add", "path": "/spec/template/spec/containers/0/imagePullPolicy", "value": "Always"},
+        ]
+        await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, always)
+
+        def changes() -> set[str]:
+            return {
+                f"{entry['verb']} {entry['objectRef']['resource']}"
+                for entry in who.entries()
+                if entry["verb"] not in ("get", "list", "watch")
+                and "dryRun=All" not in entry["requestURI"]
+                and not entry["objectRef"]["resource"].startswith("selfsubject")
+            }
+
+        code, out, err = await product.run_cli("plan", "--node", NODE)
+        assert (code, changes()) == (Exit.OK, set()), out + err
+        run = await start(product, node=NODE)
+        await waiting(run)
+        assert "create pods" in changes()
+        await run.terminate()

@@ -21,6 +21,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.preflight.credentials.rights import (
     copy_rights,
     event_rights,
+    lock_rights,
     log_rights,
     name_rights,
     new_volume_rights,
@@ -186,6 +187,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
             *rights(Settings(), name, whole_node=True),
             *event_rights(name),
             *log_rights(name),
+            *lock_rights(),
             *template_rights(name),
             *name_rights(name),
             *new_volume_rights(name),

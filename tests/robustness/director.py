@@ -23,7 +23,7 @@ from temporalio.service import RPCError
 
 from replace_etcd.models import Input
 from replace_etcd.models.janitor import WORKFLOW_TYPE, RestoreResult
-from replace_etcd.models.request import Choice, Resolution, SignedReason
+from replace_etcd.models.request import Choice, NodeDown, Resolution
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal import replacements
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Effect, Fault, Row, Story, Way
@@ -412,7 +412,9 @@ class Play:
             give_up = Way.HELD in self._story.ways or number > RETRIES
             answers: list[tuple[str, Input]] = []
             if self._story.ways & {Way.DEAD, Way.LOST}:
-                answers.append(("confirm_node_down", SignedReason(by=SPEAKER, reason="it is off")))
+                answers.append(
+                    ("confirm_node_down", NodeDown(by=SPEAKER, reason="it is off", out_of_service=True))
+                )
             choice = Choice.ABANDON if give_up else Choice.RETRY
             answers.append(("resolve", Resolution(choice=choice, by=SPEAKER)))
             while not await self._said(answers):  # noqa: ASYNC110 - only the answer tells

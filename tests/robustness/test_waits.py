@@ -37,7 +37,9 @@ async def test_a_replacement_that_waits_for_its_node_keeps_no_other_from_its_ste
         try:
             async with asyncio.timeout(WITHIN):
                 second = await _failed(product)
-                await _give_node(product.kube, second, to="another-cluster")
+                await _give_node(
+                    product.kube, second, to="default"
+                )  # a lock ends if its namespace does not exist
                 waiting = await _start(product, second)
                 await _until_it_waits(waiting)
 

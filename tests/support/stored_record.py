@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, Object
+from contextlib import suppress
+
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, Object
+from replace_etcd.errors import Conflict
 from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE
 from replace_etcd.models.record import Record
 from tests.support.activity_harness import SETTINGS, ActivityHarness
@@ -27,6 +30,8 @@ async def is_cordoned(harness: ActivityHarness) -> bool:
 
 
 async def give_to(harness: ActivityHarness, other: str) -> None:
-    """Mark the node as locked by the replacement of another user cluster."""
+    """Mark the node as locked by the replacement of another user cluster, whose namespace exists."""
+    with suppress(Conflict):
+        await harness.cluster.create(NAMESPACE, {"metadata": {"name": other}})
     change = [{"op": "add", "path": "/metadata/annotations", "value": {EXCLUSIVE: other}}]
     await harness.cluster.patch(NODE, harness.target.node, None, change)

@@ -11,7 +11,7 @@ from workflows.engine.approval import is_deleted
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failed_replicas import ApprovedPlan, ReplicaEvent, digest
     from replace_etcd.models.notice import WaitReason
-    from replace_etcd.models.request import SignedReason
+    from replace_etcd.models.request import NodeDown
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
 
@@ -35,7 +35,7 @@ class Parent:
         """Whether the deletion of the node is the only change since the approval."""
         return digest(target.without_node) == self._approved.digest_without_node and is_deleted(target)
 
-    def take_node_down(self, target: ReplacementTarget) -> SignedReason | None:
+    def take_node_down(self, target: ReplacementTarget) -> NodeDown | None:
         """Return the parent's confirmation that the node is off. It is valid once, and only if the node stayed off."""
         confirmation, self._node_down = self._node_down, None
         still_off = target.node_lease == self._approved.lost_lease or self._node_was_deleted(target)

@@ -13,7 +13,7 @@ from workflows.engine.steps import Steps
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.notice import WaitReason
-    from replace_etcd.models.request import Approval, Resolution, SignedReason
+    from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
 
 APPROVAL, HELD, NODE_DOWN = "approval", "resolve", "node"
 
@@ -41,7 +41,7 @@ class Questions:
         self.declined: Approval | None = None
         self.aborted: SignedReason | None = None
         self._resolved: Resolution | None = None
-        self._node_down: SignedReason | None = None
+        self._node_down: NodeDown | None = None
 
     @property
     def stopped_by(self) -> str:
@@ -63,7 +63,7 @@ class Questions:
         self._resolved = resolution
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
-    def confirm_node_down(self, reason: SignedReason) -> None:
+    def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, and add it to the audit."""
         self._node_down = reason
         self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)
@@ -108,7 +108,7 @@ class Questions:
 
     async def hold_for_node(
         self, limit: timedelta, why: str, *, may_move: bool
-    ) -> tuple[Resolution | None, SignedReason | None]:
+    ) -> tuple[Resolution | None, NodeDown | None]:
         """Wait for a node that is not Ready; returns the answer, or the confirmation that the machine is off."""
         choices = ["resolve retry", "resolve abandon", "abort"]
         if may_move:

@@ -50,6 +50,11 @@ def abandon_is_asked_once() -> bool:
     return workflow.patched("abandon-is-said-once")
 
 
+def moved_pod_is_awaited() -> bool:
+    """Whether the run waits for the container of a pod that has left a dead node, and not only for its new node."""
+    return workflow.patched("a-moved-pod-is-awaited")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import Stage, in_words
     from replace_etcd.models.notice import WaitReason
-    from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
+    from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution
 
 MAX_NAMED_REPLICAS = 20
 RESOLVE = ["resolve retry", "resolve abandon"]
@@ -54,7 +54,7 @@ class FleetApproval:
         self._resolved = resolution
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
-    def confirm_node_down(self, reason: SignedReason) -> None:
+    def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, for every replica on that node."""
         self._replicas.state.node_down = reason
         self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)

@@ -1,5 +1,6 @@
 """Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures."""
 
+import asyncio
 from collections.abc import Callable
 
 from temporalio import workflow
@@ -29,6 +30,7 @@ with workflow.unsafe.imports_passed_through():
         Stage,
         digest,
     )
+    from replace_etcd.models.free_volumes import VolumeDemand, has_room, with_demand
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.plan import Plan, Verdict
     from replace_etcd.models.result import Outcome, ReplacementResult
@@ -38,6 +40,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
     from replace_etcd.temporal.details import refusal
 
+NO_VOLUME_LEFT = (
+    "new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first; add a volume,"
+    " then start again"
+)
 MOST_REPLICAS = 2_000
 """The state that a run passes to its continue-as-new is limited to 2 MB."""
 
@@ -123,9 +129,24 @@ class FailedReplicas:
             return f"{refused} were refused or rolled back"
         return ""
 
-    async def plan(self, row: FailedReplica) -> None:
-        """Run the preflight for one replica. A replica whose plan is refused ends here."""
-        request = self.request.replacement_of(row)
+    async def plan(self, rows: list[FailedReplica]) -> None:
+        """Plan these replicas concurrently. If free volumes are short, the most endangered replicas get them."""
+        for row, volumes in zip(rows, await asyncio.gather(*map(self._plan, rows)), strict=True):
+            if not volumes:
+                continue
+            demand = VolumeDemand(volumes=volumes)
+            if has_room(demand, self.state.volume_demands):
+                self.state.volume_demands = with_demand(self.state.volume_demands, demand)
+            else:
+                row.end(Outcome.REFUSED, NO_VOLUME_LEFT, workflow.now())
+                self._ended(row)
+
+    async def _plan(self, row: FailedReplica) -> list[str]:
+        """Run the preflight for one replica, and return the free volumes of which it needs one.
+
+        A replica whose plan is refused ends here.
+        """
+        request = self.request.replacement_of(row).model_copy(update={"dry_run": self.request.dry_run})
         summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
         try:
             preflight_result = await start(PreflightActivities.preflight, request, summary)
@@ -145,6 +166,8 @@ class FailedReplicas:
                 )
             )
             row.stage = Stage.PLANNED
+            return preflight_result.plan.free_volumes
+        return []
 
     def _why_not(self, plan: Plan) -> str:
         target = plan.target

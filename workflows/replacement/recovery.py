@@ -26,7 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Check
-    from replace_etcd.models.request import Choice, Limits, Resolution, SignedReason
+    from replace_etcd.models.request import Choice, Limits, NodeDown, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
@@ -46,7 +46,7 @@ class Recovery:
         self._questions = questions
         self._report = report
         self.parent: Parent | None = None
-        self._node_off: tuple[ReplacementTarget, SignedReason] | None = None
+        self._node_off: tuple[ReplacementTarget, NodeDown] | None = None
         """The target whose node somebody has confirmed to be off, and that confirmation."""
         self._abandoned: Resolution | None = None
         """The answer `abandon` to the question about a failed node; the hold that follows does not ask again."""
@@ -128,10 +128,14 @@ class Recovery:
         self._node_off = target, confirmation
         if target.volume_to_leave:
             return False
+        if confirmation.out_of_service:
+            await self._steps.run(DeadNode.taint_dead_node, by=confirmation.by, reason=confirmation.reason)
         await self.delete_pod_of_dead_node(target)
+        if versions.moved_pod_is_awaited():
+            await self._steps.run(DeadNode.wait_for_moved_pod)
         return True
 
-    async def _hold_for_node(self, target: ReplacementTarget, limits: Limits) -> SignedReason | None:
+    async def _hold_for_node(self, target: ReplacementTarget, limits: Limits) -> NodeDown | None:
         """Hold for a failed node; returns the confirmation that the machine is off, or None after `retry`."""
         steps, why = self._steps, dead_node(target)
         steps.enter(Phase.HELD)

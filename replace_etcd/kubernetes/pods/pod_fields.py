@@ -6,13 +6,14 @@ Labels are not copied: Services, PodDisruptionBudgets and the StatefulSet would 
 import re
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.quantity import QUANTITY, quantity
 
 ROOT = 0
 OF_POD = ("serviceAccountName", "priorityClassName", "runtimeClassName", "hostUsers")
 SMALL = {"cpu": "200m", "memory": "256Mi"}
 """Enough for a shell and for `etcdctl`, which writes a snapshot to a file as it arrives."""
-_MINIMUM = re.compile(r"minimum (cpu|memory) usage per (?:Container|Pod) is ([\d.]+[A-Za-z]*)")
-_MAXIMUM = re.compile(r"maximum (cpu|memory) usage per (?:Container|Pod) is ([\d.]+[A-Za-z]*)")
+_MINIMUM = re.compile(rf"minimum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
+_MAXIMUM = re.compile(rf"maximum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 
 
 def pod_fields(template: Object) -> Object:
@@ -54,7 +55,9 @@ def resource_choices(template: Object, container: Object, refusals: str = "") ->
     stated = [name for name in SMALL if name in own["requests"] or name in limits]
     least = dict.fromkeys(SMALL, "0") | minimum
     small = (
-        SMALL | maximum | {name: low for name, low in minimum.items() if _amount(low) > _amount(SMALL[name])}
+        SMALL
+        | maximum
+        | {name: low for name, low in minimum.items() if quantity(low) > quantity(SMALL[name])}
     )
     choices = [
         {"requests": {name: least[name] for name in stated}, "limits": limits},
@@ -63,14 +66,3 @@ def resource_choices(template: Object, container: Object, refusals: str = "") ->
         own,
     ]
     return [{part: amounts for part, amounts in choice.items() if amounts} for choice in choices]
-
-
-def _amount(quantity: str) -> float:
-    """Return the value of a quantity in the canonical form in which the API server prints it."""
-    number = quantity.rstrip("mkKMGTPEi")
-    unit = quantity[len(number) :]
-    if unit in ("", "m"):
-        return float(number) / (1000 if unit else 1)
-    return float(number) * float(1024 if unit.endswith("i") else 1000) ** (
-        "KMGTPE".index(unit[0].upper()) + 1
-    )

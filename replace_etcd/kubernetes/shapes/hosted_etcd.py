@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
 from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
@@ -63,7 +64,7 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         client_certificates=_certificates(container, namespace, ""),
         peer_certificates=_certificates(container, namespace, "peer-"),
         client_urls=_listed(container, namespace, "advertise-client-urls"),
-        peer_urls=_peer_urls(container, namespace, metadata["name"]),
+        peer_urls=_peer_urls(container, namespace, first_pod(stateful_set)),
         data=data,
         recognised_as=shape.name,
         evidence=evidence,
@@ -176,11 +177,10 @@ def _certificates(container: Object, namespace: str, prefix: str) -> Certificate
     )
 
 
-def _peer_urls(container: Object, namespace: str, name: str) -> list[str]:
-    """Return the advertised peer URLs; without that flag, derive them from pod 0's entry in `--initial-cluster`."""
+def _peer_urls(container: Object, namespace: str, first: str) -> list[str]:
+    """Return the advertised peer URLs; without that flag, derive them from `first` in `--initial-cluster`."""
     if own := _listed(container, namespace, "initial-advertise-peer-urls"):
         return own
-    first = f"{name}-0"
     members = [one.partition("=") for one in _listed(container, namespace, "initial-cluster")]
     return [url.replace(first, POD) for member, _, url in members if first in (member, _host(url))]
 

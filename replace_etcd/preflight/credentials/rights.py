@@ -67,6 +67,9 @@ WITHOUT_LOGS = (
 GRANT_NAMES = (
     f"without these permissions, the worker cannot find objects whose names it does not know: {GRANT}"
 )
+WITHOUT_NAMESPACES = (
+    f"without this permission, a node stays locked if its holder's namespace is deleted: {GRANT}"
+)
 GRANT_LIST = "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"
 
 
@@ -81,6 +84,7 @@ async def check_rights(state: PreflightState) -> None:
     optional = (
         ("permissions, for people", event_rights(state.namespace), WITHOUT_EVENTS),
         ("permissions, for the diagnosis", log_rights(state.namespace), WITHOUT_LOGS),
+        ("permissions, for node locks", lock_rights(), WITHOUT_NAMESPACES),
         ("permissions, for checks", template_rights(state.namespace), GRANT_READING),
         *([] if is_vendors else [("permissions, for names", name_rights(state.namespace), GRANT_NAMES)]),
     )
@@ -163,6 +167,11 @@ def event_rights(user_cluster: str) -> list[Right]:
 def log_rights(user_cluster: str) -> list[Right]:
     """Return the optional permission to read pod logs, which show why a member crashes."""
     return [Right("get", "", "pods", "log", user_cluster)]
+
+
+def lock_rights() -> list[Right]:
+    """Return the optional permission to see that the namespace of a node's holder was deleted."""
+    return [Right("get", "", "namespaces")]
 
 
 def template_rights(user_cluster: str) -> list[Right]:

@@ -11,12 +11,10 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.stateful_set import (
     has_other_revision,
-    is_below,
-    ordinal_of,
-    partition_of,
     revision_of,
     would_restart,
 )
+from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of, partition_of
 from replace_etcd.kubernetes.shapes.pod_template import arguments, is_ready, template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.variants import ON_DELETE
@@ -62,7 +60,7 @@ async def check_rollout(state: PreflightState) -> None:
 
 def _evidence(state: PreflightState, behind: list[str]) -> str:
     strategy = state.stateful_set["spec"]["updateStrategy"]
-    if all(is_below(name, strategy) for name in behind):
+    if all(is_below_partition(name, state.stateful_set, strategy) for name in behind):
         return f"partition: {partition_of(strategy)} keeps {', '.join(behind)} at an older template"
     return f"pods with another revision than the template: {', '.join(behind)}"
 

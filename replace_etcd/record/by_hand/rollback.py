@@ -1,7 +1,8 @@
 """The manual steps that roll back a replacement before the removal (docs/contract.md, Stop and resume, 2)."""
 
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.edits.stateful_set import is_below
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.ordinals import ordinal_of, partition_of
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed
 from replace_etcd.record.by_hand.shell import Step, command_line, quote
@@ -40,14 +41,21 @@ class Rollback(Steps):
         """Restore the strategy unless a survivor has an older revision, as in a rollout stuck at the failed pod."""
         strategy = self.target.update_strategy
         patch = self.patch_template([replaced("/spec/updateStrategy", strategy)])
-        exposed = [each.pod for each in self.target.survivors if not is_below(each.pod, strategy)]
-        revision = "'{.metadata.labels.controller-revision-hash}'"
-        checks = [f'[ "$(field pod {quote(pod)} {revision})" = "$(revision)" ]' for pod in exposed]
-        if strategy == ON_DELETE or not checks:
+        checks = [self.is_spared(each.pod) for each in self.target.survivors]
+        if strategy == ON_DELETE:
             return [patch, "wait_until observed"]
         why = "updateStrategy stays OnDelete, because a rollout would restart a survivor"
         restore = f"if {' && '.join(checks)}; then\n  {patch}\nelse\n  echo {quote(why)}\nfi"
         return ["wait_until observed", restore, "wait_until observed"]
+
+    def is_spared(self, pod: str) -> str:
+        """Return the condition that a rollout leaves the pod running. A partition counts from `ordinals.start`."""
+        revision = "'{.metadata.labels.controller-revision-hash}'"
+        is_current = f'[ "$(field pod {quote(pod)} {revision})" = "$(revision)" ]'
+        if not (partition := partition_of(self.target.update_strategy)):
+            return is_current
+        start = f"$(field statefulset {quote(stateful_set_name(self.target))} '{{.spec.ordinals.start}}')"
+        return f"{{ [ {ordinal_of(pod)} -lt $(({start} + {partition})) ] || {is_current}; }}"
 
     def restore_pod(self) -> Step:
         """Return the step that deletes the failed pod if it was re-created with `existing`.

@@ -7,10 +7,11 @@ lists, flags, object names) and skips what is already done (docs/contract.md).
 import json
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, HOLDER_PREFIX
+from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, HOLDER_PREFIX, RUN_PREFIX
 from replace_etcd.kubernetes.edits.disruption_budget import TEMPORARY
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.headless_service import OURS, restore_by_kubectl
+from replace_etcd.kubernetes.edits.out_of_service import OUR_TAINT, TAINT_PREFIX
 from replace_etcd.kubernetes.edits.patches import tested
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
@@ -110,6 +111,9 @@ class Steps:
         held = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
         others = f"{held} | grep -qvxF {quote(ours)}"
         exclusive = f"""[ "$(field node {node} '{{.metadata.annotations.{EXCLUSIVE}}}')" !="""
+        off, run = (quote(f"{prefix}{target.user_cluster}") for prefix in (TAINT_PREFIX, RUN_PREFIX))
+        tainted = held.replace(HOLDER_PREFIX, TAINT_PREFIX)
+        has_our_taint = f"field node {node} '{{.spec.taints[*].value}}' | grep -qw {OUR_TAINT['value']}"
         return Step(
             f"Uncordon {target.node}, unless another replacement has it cordoned, too.",
             [
@@ -117,9 +121,16 @@ class Steps:
                 f"  {others} || kubectl uncordon {node}",
                 f"  kubectl annotate node {node} {quote(f'{ours}-')}",
                 "fi",
+                f"if {tainted} | grep -qxF {off}; then",
+                f"  {tainted} | grep -qvxF {off} || ! {has_our_taint} ||",
+                f"    kubectl taint node {node} {OUR_TAINT['key']}:NoSchedule-",
+                f"  kubectl annotate node {node} {off}-",
+                "fi",
+                f"! field node {node} '{{.metadata.annotations}}' | grep -qF {run} ||",
+                f"  kubectl annotate node {node} {run}-",
                 f"{exclusive} {quote(target.user_cluster)} ] || kubectl annotate node {node} {EXCLUSIVE}-",
             ],
-            explanation="A cordon that somebody else made stays.",
+            explanation="A cordon or a taint that somebody else made stays.",
         )
 
     def budget(self) -> list[Step]:

@@ -17,6 +17,16 @@ from tests.support.scripted_etcd import ScriptedEtcd
 
 RENEWED = (datetime.now(UTC) - timedelta(minutes=7)).isoformat().replace("+00:00", "Z")
 
+VOLUME_SPEC: Object = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
+CLAIM_TEMPLATE = {
+    "metadata": {"name": "data"},
+    "spec": {
+        "storageClassName": "disks",
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1Gi"}},
+    },
+}
+
 
 def node(name: str, *, ready: bool = True) -> Object:
     condition = {
@@ -46,7 +56,10 @@ def initial_state(
         (NODE.plural, "node-1"): node("node-1"),
         (NODE.plural, "node-2"): state.node,
         (LEASE.plural, "node-2"): {"spec": {"renewTime": RENEWED}},
-        (VOLUME.plural, "pv"): {"spec": {"nodeAffinity": affinity} if affinity else {}},
+        (VOLUME.plural, "pv"): {
+            "metadata": {"name": "pv"},
+            "spec": VOLUME_SPEC | ({"nodeAffinity": affinity} if affinity else {}),
+        },
     }
     return state, etcd
 
@@ -129,7 +142,7 @@ async def test_node_cordoned_by_another_replacement_is_a_candidate(holder: str) 
         ready=False, affinity={"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
     )
     state.request = state.request.model_copy(update={"new_volume": True})
-    state.node_ready, template = False, {"metadata": {"name": "data"}, "spec": {"storageClassName": "disks"}}
+    state.node_ready, template = False, CLAIM_TEMPLATE
     state.stateful_set["spec"] = {"volumeClaimTemplates": [template]}
     state.claim["metadata"] = {"name": "data-kube-etcd-1"}
     etcd.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
@@ -158,7 +171,7 @@ async def test_deleted_node_is_refused_unless_a_new_volume_is_requested(consent:
     del etcd.objects[NODE.plural, "node-2"]
     state.node, state.record = {}, None
     state.request = state.request.model_copy(update={"new_volume": consent})
-    template = {"metadata": {"name": "data"}, "spec": {"storageClassName": "disks"}}
+    template = CLAIM_TEMPLATE
     state.stateful_set["spec"] = {"volumeClaimTemplates": [template]}
     state.claim["metadata"] = {"name": "data-kube-etcd-1", "uid": "claim"}
     etcd.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}

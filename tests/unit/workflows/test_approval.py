@@ -5,7 +5,7 @@ import pytest
 from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from replace_etcd.models.request import Approval, ReplacementRequest, SignedReason
+from replace_etcd.models.request import Approval, NodeDown, ReplacementRequest
 from replace_etcd.preflight.members.resume import resume_with_silent_member
 from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support.records import record
@@ -38,7 +38,7 @@ def test_what_an_approval_allows(approved, now, holds, monkeypatch) -> None:  # 
             digest=digest(approved),
             digest_without_node="" if approved.node_ready else digest(approved.without_node),
             approval=Approval(approver="ann"),
-            node_down=SignedReason(by="ann", reason="no power"),
+            node_down=NodeDown(by="ann", reason="no power"),
             lost_lease=approved.node_lease,
         )
     )
