@@ -3,14 +3,30 @@
 # Where you have pushed the image that the Dockerfile builds.
 image: replace-etcd:0.3.0
 
-# The user clusters: the worker gets permissions in the two namespaces of each. At least one is required.
+# The namespaces with an etcd of any product. An entry is a name, or restricts which objects the worker may change:
+#   - {name: kamaji-system, statefulSets: [kamaji-etcd], podDisruptionBudgets: [kamaji-etcd-pdb]}
+# If the etcd has no PodDisruptionBudget, name the temporary one: STATEFULSET-pdb.
+namespaces: []
+
+# The user clusters of GKE on-prem: the worker gets permissions in the two namespaces of each, for the vendor's names.
+# At least one entry is required, here or in `namespaces`.
 userClusters: []
 
 # The admin cluster's name, where several share a Temporal namespace (docs/settings.md).
 adminCluster: ""
 
-# Whether `drain: node` is possible: grants the permissions to list and evict the pods of all namespaces.
-drainNodes: true
+# The optional permissions; docs/install.md says what the worker cannot do without each.
+drainNodes: true      # list and evict the pods of all namespaces
+newVolumes: true      # list and patch all PersistentVolumes, delete claims
+events: true          # create and list Events
+readTemplate: true    # read Services and ConfigMaps
+findNames: true       # list StatefulSets and PodDisruptionBudgets
+patchServices: true   # patch Services
+copyConfigMaps: true  # update and delete the worker's copy of etcd's ConfigMap
+# With null, these are granted for `namespaces`, but not for `userClusters`, which did not have them in release 0.2.0.
+readLogs: null        # read pod logs
+patchPods: null       # patch pods
+readNamespaces: null  # read Namespace objects
 
 # Settings of the worker and the API, as text (docs/settings.md, docs/api.md). Secret values belong in a Secret.
 settings: {}

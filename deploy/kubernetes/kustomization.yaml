@@ -7,8 +7,15 @@ configMapGenerator:
     namespace: replace-etcd
     envs: [settings.env]
 patches:
-  # The permissions in each user cluster are applied separately, as the first lines of rbac.yaml say.
+  # The base assumes no user cluster: namespace/ has the permissions in the namespace of each etcd.
   - target: {namespace: user-cluster-1.*}
+    patch: |
+      $patch: delete
+      apiVersion: rbac.authorization.k8s.io/v1
+      kind: Role
+      metadata: {name: any}
+  # An overlay has to ask for this permission, with the component with/read-namespaces: an upgrade grants nothing new.
+  - target: {labelSelector: replace-etcd/optional=read-namespaces}
     patch: |
       $patch: delete
       apiVersion: rbac.authorization.k8s.io/v1

@@ -1,21 +1,16 @@
 # Exactly the permissions that the worker needs in the admin cluster: its ServiceAccount, the permissions on nodes, and
-# those in the namespaces of one user cluster. The preflight checks each permission, and reports any that is missing.
+# those in the namespaces of one user cluster of GKE on-prem. The preflight reports each permission that is missing.
 #
 #   kubectl apply -f rbac.yaml                                       # user-cluster-1
 #   sed 's/user-cluster-1/NAME/g' rbac.yaml | kubectl apply -f -     # for each further user cluster
 #   kubectl apply -f rbac.yaml -l 'replace-etcd/drain!=node'         # only for drain: replica, without access to other pods
 #   kubectl apply -f rbac.yaml -l '!replace-etcd/new-volume'         # without --new-volume, which deletes claims
 #
-# For the etcd of a product other than GKE on-prem, in NAMESPACE, with the names of its StatefulSet and of its
-# PodDisruptionBudget (without one: STATEFULSET-pdb); the objects labelled gke-on-prem and the drain are left out:
-#
-#   sed 's/user-cluster-1/NAMESPACE/g; s/\[kube-etcd\]/[STATEFULSET]/; s/\[kube-etcd-pdb\]/[BUDGET]/' rbac.yaml |
-#     kubectl apply -f - -l 'replace-etcd/product!=gke-on-prem,replace-etcd/drain!=node'
+# For every other product, namespace/ has the permissions in the namespace of its etcd (docs/install.md).
 #
 # Set REPLACE_ETCD_NAMESPACES to these user clusters, separated by commas, so that the worker does not need to list
 # ConfigMaps cluster-wide. The names of objects are the defaults of the settings; if a REPLACE_ETCD_ setting changes one,
-# change it here, too. Whoever can start Pods as this ServiceAccount, or get its token, has all this access: `pods/exec`
-# into etcd, or a Pod that mounts a Secret, amounts to owning that user cluster.
+# change it here, too. docs/threat-model.md says what these permissions amount to.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -27,7 +22,8 @@ metadata:
   name: replace-etcd
   namespace: replace-etcd
 ---
-# For the node of the failed member: cordon it, annotate it with the run that uses it, and see whether the volume can move to another node.
+# For the node of the failed member: cordon it, taint it, annotate it with the run that uses it, and see whether the
+# volume can move to another node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -48,12 +44,32 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: replace-
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
 ---
+# Optional: without it, a node stays locked if the namespace of the lock's holder is deleted.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: replace-etcd-read-namespaces
+  labels: {replace-etcd/optional: read-namespaces}
+rules:
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: replace-etcd-read-namespaces
+  labels: {replace-etcd/optional: read-namespaces}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: replace-etcd-read-namespaces}
+subjects:
+  - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
+---
 # Only for `drain: node`: list and evict the other pods of the node, in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: replace-etcd-drain-node
-  labels: {replace-etcd/drain: node}
+  labels: {replace-etcd/drain: node, replace-etcd/optional: drain-nodes}
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -66,7 +82,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: replace-etcd-drain-node
-  labels: {replace-etcd/drain: node}
+  labels: {replace-etcd/drain: node, replace-etcd/optional: drain-nodes}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: replace-etcd-drain-node}
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
@@ -76,7 +92,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: replace-etcd-new-volume
-  labels: {replace-etcd/new-volume: "true"}
+  labels: {replace-etcd/new-volume: "true", replace-etcd/optional: new-volumes}
 rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
@@ -89,7 +105,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: replace-etcd-new-volume
-  labels: {replace-etcd/new-volume: "true"}
+  labels: {replace-etcd/new-volume: "true", replace-etcd/optional: new-volumes}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: replace-etcd-new-volume}
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
@@ -100,7 +116,7 @@ kind: Role
 metadata:
   name: replace-etcd-new-volume
   namespace: user-cluster-1
-  labels: {replace-etcd/new-volume: "true"}
+  labels: {replace-etcd/new-volume: "true", replace-etcd/optional: new-volumes}
 rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
@@ -111,7 +127,7 @@ kind: RoleBinding
 metadata:
   name: replace-etcd-new-volume
   namespace: user-cluster-1
-  labels: {replace-etcd/new-volume: "true"}
+  labels: {replace-etcd/new-volume: "true", replace-etcd/optional: new-volumes}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-new-volume}
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
@@ -199,6 +215,9 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]  # optional: without it, a member that crashes is replaced although the cause is not known
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]  # optional: only for data on a hostPath or in an emptyDir
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [kube-etcd]

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import shutil
 import subprocess
 import tomllib
 from collections.abc import Iterator
@@ -15,12 +13,13 @@ from typing import Any
 import pytest
 import yaml
 
-from lab.binaries import control_plane_folder
 from lab.pki import AdminPki
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.preflight.credentials.rights import (
+    Right,
     copy_rights,
     event_rights,
+    lock_rights,
     log_rights,
     name_rights,
     new_volume_rights,
@@ -28,7 +27,8 @@ from replace_etcd.preflight.credentials.rights import (
     template_rights,
 )
 from replace_etcd.settings import Settings
-from tests.support.documents import ROOT, page, section
+from tests.support.admin_shell import AdminShell, commands_of
+from tests.support.documents import ROOT, page, rows, section
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.rbac import rights_of
 from workflows.engine.activities import HEARTBEAT
@@ -36,6 +36,8 @@ from workflows.engine.activities import HEARTBEAT
 Json = dict[str, Any]
 FOLDER = ROOT / "deploy" / "kubernetes"
 USER_CLUSTERS = ("user-cluster-1", "user-cluster-2")
+OTHER_PRODUCT = "my-etcd"
+AS_WORKER = "kubectl auth can-i --list --as system:serviceaccount:replace-etcd:replace-etcd"
 SETTINGS = dict(re.findall(r"^(\w+)=(.*)$", (FOLDER / "settings.env").read_text(), re.MULTILINE))
 
 
@@ -88,7 +90,9 @@ def test_the_chart_describes_every_value_that_it_uses() -> None:
     values = set(yaml.safe_load((chart / "values.yaml").read_text()))
     described = json.loads((chart / "values.schema.json").read_text())["properties"]
     assert values == described.keys() - {"global"}  # which Helm adds
-    assert values == set(re.findall(r"\.Values\.(\w+)", (chart / "templates/manifests.yaml").read_text()))
+    switches = {row[0].strip("`") for row in rows(section(page("install"), "Permissions"))}
+    templates = "".join(file.read_text() for file in (chart / "templates").iterdir())
+    assert values == set(re.findall(r"\.Values\.(\w+)", templates)) | switches
 
 
 @pytest.mark.needs("helm")
@@ -116,47 +120,14 @@ def test_the_chart_follows_its_values() -> None:
     assert {"name": "snapshots", "persistentVolumeClaim": {"claimName": "kept"}} in volumes
 
 
-class AdminShell:
-    """A shell in a copy of `deploy`, for an API server that knows the namespaces of two user clusters."""
-
-    def __init__(self, directory: Path, kubeconfig: Path) -> None:
-        self._directory = directory
-        path = f"{control_plane_folder()}:{os.environ['PATH']}"
-        self._environment = {"HOME": str(directory), "PATH": path, "KUBECONFIG": str(kubeconfig)}
-        shutil.copytree(ROOT / "deploy", directory / "deploy", symlinks=True)
-        for name in USER_CLUSTERS:
-            self.run(f"kubectl create namespace {name}; kubectl create namespace {name}-gke-onprem-mgmt")
-
-    def run(self, script: str, feed: str = "") -> str:
-        """Run a bash script that stops at its first error, and return its output."""
-        command = ["bash", "-euo", "pipefail", "-c", script]
-        done = subprocess.run(
-            command,
-            cwd=self._directory,
-            env=self._environment,
-            input=feed,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert done.returncode == 0, done.stderr
-        return done.stdout
-
-    def get(self, *words: str) -> list[Json]:
-        """The objects that `kubectl get` finds."""
-        found: list[Json] = json.loads(self.run(f"kubectl get {' '.join(words)} --output json"))["items"]
-        return found
-
-
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[AdminShell]:
     with run_control_plane("real", tmp_path / "control-plane", AdminPki(tmp_path)) as control_plane:
-        yield AdminShell(tmp_path, control_plane.kubeconfig)
-
-
-def commands_of(way: str) -> list[str]:
-    """The code blocks in a section of docs/install.md."""
-    return re.findall(r"^```\n(.*?)^```$", section(page("install"), way), re.MULTILINE | re.DOTALL)
+        shell = AdminShell(tmp_path, control_plane.kubeconfig)
+        for name in USER_CLUSTERS:
+            shell.run(f"kubectl create namespace {name}; kubectl create namespace {name}-gke-onprem-mgmt")
+        shell.run(f"kubectl create namespace {OTHER_PRODUCT}")
+        yield shell
 
 
 @pytest.mark.needs("kubectl", "minutes")
@@ -176,29 +147,14 @@ def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: Adm
 def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way: str) -> None:
     (commands,) = commands_of(way)
     cluster.run(commands)
-
-    roles = cluster.get("clusterroles,roles", "--all-namespaces")
-    ours = [role for role in roles if role["metadata"]["name"].startswith("replace-etcd")]
-    wanted = {
-        right
-        for name in USER_CLUSTERS
-        for right in (
-            *rights(Settings(), name, whole_node=True),
-            *event_rights(name),
-            *log_rights(name),
-            *template_rights(name),
-            *name_rights(name),
-            *new_volume_rights(name),
-            *copy_rights(Settings(), name),
-        )
-    }
-    assert {right for role in ours for right in rights_of(role)} == wanted
+    assert "exec" in cluster.run(f"{AS_WORKER} --namespace {OTHER_PRODUCT}")
+    assert "exec" not in cluster.run(f"{AS_WORKER} --namespace {USER_CLUSTERS[0]}")
 
     (settings,) = [
         one for one in cluster.get("configmaps", "-n replace-etcd") if "TEMPORAL_ADDRESS" in one["data"]
     ]
     assert settings["data"]["TEMPORAL_ADDRESS"] == "temporal.example:7233"
-    assert settings["data"]["REPLACE_ETCD_NAMESPACES"] == ",".join(USER_CLUSTERS)
+    assert settings["data"]["REPLACE_ETCD_NAMESPACES"] == OTHER_PRODUCT
 
     cluster.run("kubectl apply --kustomize deploy/kubernetes/api")
     cluster.run("kubectl label namespace replace-etcd pod-security.kubernetes.io/enforce=restricted")
@@ -210,3 +166,43 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
         metadata = {**template["metadata"], "generateName": "admitted-", "namespace": "replace-etcd"}
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]}
         cluster.run("kubectl create --dry-run=server --filename -", json.dumps(pod))
+
+
+@pytest.mark.needs("kubectl", "helm", "time")
+def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> None:
+    with_helm, beside_kustomize = commands_of("GKE on-prem")
+    with pytest.raises(AssertionError, match="move it from userClusters to namespaces"):
+        cluster.run(with_helm.replace(USER_CLUSTERS[0], OTHER_PRODUCT))
+    cluster.run(with_helm)
+    wanted = {
+        right
+        for name in USER_CLUSTERS
+        for right in (
+            *rights(Settings(), name, whole_node=True),
+            *event_rights(name),
+            *log_rights(name),
+            *lock_rights(),
+            *template_rights(name),
+            *name_rights(name),
+            *new_volume_rights(name),
+            *copy_rights(Settings(), name),
+        )
+    }
+    assert granted_in(cluster) == wanted
+    cluster.run("helm uninstall replace-etcd --namespace replace-etcd")
+
+    cluster.run(beside_kustomize)
+    assert granted_in(cluster) == {right for right in wanted if right.resource == "onpremuserclusters"}
+
+    _, of_a_process, *_ = commands_of("A process")
+    cluster.run(of_a_process.partition("\n")[2])  # Helm has left the namespace
+    before = granted_in(cluster)
+    assert set(log_rights(OTHER_PRODUCT)) <= before
+    cluster.run(commands_of("Permissions")[0])
+    assert before - granted_in(cluster) == set(new_volume_rights(OTHER_PRODUCT))
+
+
+def granted_in(cluster: AdminShell) -> set[Right]:
+    roles = cluster.get("clusterroles,roles", "--all-namespaces")
+    ours = [role for role in roles if role["metadata"]["name"].startswith("replace-etcd")]
+    return {right for role in ours for right in rights_of(role)}

@@ -1,7 +1,7 @@
 """Preflight: checks every Kubernetes permission that a step uses. This module is the only list of these permissions.
 
-A missing permission would remedy fail a step midway, perhaps after the member was removed. A test compares this list
-with `deploy/kubernetes/rbac.yaml`.
+A missing permission would otherwise fail a step midway, perhaps after the member was removed. A test compares this list
+with what `deploy/` grants.
 """
 
 import asyncio
@@ -165,6 +165,11 @@ def log_rights(user_cluster: str) -> list[Right]:
     return [Right("get", "", "pods", "log", user_cluster)]
 
 
+def lock_rights() -> list[Right]:
+    """Return the optional permission to see that the namespace of a node's holder was deleted."""
+    return [Right("get", "", "namespaces")]
+
+
 def template_rights(user_cluster: str) -> list[Right]:
     """Return the optional permissions to read any Service and ConfigMap that the pod template may refer to.
 
@@ -190,6 +195,11 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
         Right("patch", "", "persistentvolumes"),
         Right("get", "storage.k8s.io", "storageclasses"),
     ]
+
+
+def pod_volume_rights(user_cluster: str) -> list[Right]:
+    """Return the permission for data on a hostPath or in an emptyDir: to label the new pod with a revision."""
+    return [Right("patch", "", "pods", namespace=user_cluster)]
 
 
 def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:

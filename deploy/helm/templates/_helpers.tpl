@@ -1,0 +1,26 @@
+{{- /* The names of all namespaces with an etcd, separated by commas. */}}
+{{- define "replace-etcd.namespaces" }}
+  {{- $names := .Values.userClusters | default list }}
+  {{- range .Values.namespaces }}
+    {{- $name := . }}
+    {{- if kindIs "map" . }}{{ $name = .name }}{{ end }}
+    {{- if has $name $names }}
+      {{- fail (printf "%s is named twice in namespaces and userClusters: keep one entry" $name) }}
+    {{- end }}
+    {{- $names = append $names $name }}
+  {{- end }}
+  {{- if not $names }}
+    {{- fail "name the namespaces of your etcd: --set 'namespaces={NAME}', or for GKE on-prem --set 'userClusters={NAME}'" }}
+  {{- end }}
+  {{- join "," $names }}
+{{- end }}
+
+{{- /* One RBAC object, with the ServiceAccount in the release's namespace. The argument is (list $ OBJECT). */}}
+{{- define "replace-etcd.granted" }}
+  {{- $namespace := (first .).Release.Namespace }}
+  {{- $object := last . }}
+  {{- range $object.subjects }}{{ $_ := set . "namespace" $namespace }}{{ end }}
+  {{- if eq $object.kind "ServiceAccount" }}{{ $_ := set $object.metadata "namespace" $namespace }}{{ end }}
+---
+{{ toYaml $object }}
+{{- end }}

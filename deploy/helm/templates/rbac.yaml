@@ -1,0 +1,67 @@
+{{- /* The permissions of ../kubernetes, without those that are switched off. */}}
+{{- $label := "replace-etcd/optional" }}
+{{- $ofAdminCluster := splitList "\n---\n" (.Files.Get "kubernetes/rbac.yaml") }}
+{{- $required := splitList "\n---\n" (.Files.Get "kubernetes/namespace/required.yaml") }}
+{{- $optional := splitList "\n---\n" (.Files.Get "kubernetes/namespace/optional.yaml") }}
+
+{{- /* With --reuse-values, the switches that the earlier chart lacked are absent, and keep their defaults. */}}
+{{- $off := ternary list (list "drain-nodes") (not (empty .Values.drainNodes)) }}
+{{- range $switch, $value := .Values }}
+  {{- if and (kindIs "bool" $value) (not $value) }}{{ $off = append $off (kebabcase $switch) }}{{ end }}
+{{- end }}
+
+{{- /* The values of release 0.2.0, which have only userClusters, grant no more than they did. */}}
+{{- if not (or .Values.readNamespaces .Values.namespaces) }}{{ $off = append $off "read-namespaces" }}{{ end }}
+
+{{- /* What does not depend on an etcd. Helm creates the Namespace. */}}
+{{- range $ofAdminCluster }}
+  {{- $object := fromYaml . }}
+  {{- $isOfUserCluster := hasPrefix "user-cluster-1" ($object.metadata.namespace | default "") }}
+  {{- if not (or $isOfUserCluster (eq $object.kind "Namespace") (has (dig "metadata" "labels" $label "" $object) $off)) }}
+    {{- include "replace-etcd.granted" (list $ $object) }}
+  {{- end }}
+{{- end }}
+
+{{- /* Any product. */}}
+{{- $record := dig "REPLACE_ETCD_RECORD" "kube-etcd-replacement" (.Values.settings | default dict) }}
+{{- range $entry := .Values.namespaces }}
+  {{- if kindIs "string" $entry }}{{ $entry = dict "name" $entry }}{{ end }}
+  {{- range concat $required $optional }}
+    {{- $object := fromYaml (replace "[kube-etcd-replacement" (printf "[%s" $record) .) }}
+    {{- $_ := set $object.metadata "namespace" $entry.name }}
+    {{- if and $object.rules (eq $object.metadata.name "replace-etcd-members") }}
+      {{- with $entry.statefulSets }}{{ $_ := set (index $object.rules 0) "resourceNames" . }}{{ end }}
+      {{- with $entry.podDisruptionBudgets }}{{ $_ := set (index $object.rules 1) "resourceNames" . }}{{ end }}
+    {{- end }}
+    {{- if not (has (dig "metadata" "labels" $label "" $object) $off) }}
+      {{- include "replace-etcd.granted" (list $ $object) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* GKE on-prem, whose optional rules are in one Role with the required rules. The rules that release 0.2.0
+       lacked have to be asked for. */}}
+{{- if not .Values.patchPods }}{{ $off = append $off "patch-pods" }}{{ end }}
+{{- if not .Values.readLogs }}{{ $off = append $off "read-logs" }}{{ end }}
+{{- $rulesOff := list }}
+{{- range $optional }}
+  {{- $object := fromYaml . }}
+  {{- if has (index $object.metadata.labels $label) $off }}{{ $rulesOff = concat $rulesOff ($object.rules | default list) }}{{ end }}
+{{- end }}
+{{- range $name := .Values.userClusters }}
+  {{- /* Without a cluster, as in `helm template`, every lookup is empty. */}}
+  {{- if and $.Release.IsInstall (lookup "v1" "Namespace" "" $name) (not (lookup "v1" "Namespace" "" (printf "%s-gke-onprem-mgmt" $name))) }}
+    {{- fail (printf "%s is not a user cluster of GKE on-prem, because there is no namespace %s-gke-onprem-mgmt: move it from userClusters to namespaces" $name $name) }}
+  {{- end }}
+  {{- range $ofAdminCluster }}
+    {{- $object := fromYaml . }}
+    {{- $isOfUserCluster := hasPrefix "user-cluster-1" ($object.metadata.namespace | default "") }}
+    {{- if and $isOfUserCluster (not (has (dig "metadata" "labels" $label "" $object) $off)) }}
+      {{- $object = fromJson (replace "user-cluster-1" $name (toJson $object)) }}
+      {{- range $rule := $rulesOff }}
+        {{- with $object.rules }}{{ $_ := set $object "rules" (without . $rule) }}{{ end }}
+      {{- end }}
+      {{- include "replace-etcd.granted" (list $ $object) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
