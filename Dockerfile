@@ -1,4 +1,21 @@
 # The worker's image. It runs without root, and needs settings in the environment and a kubeconfig or service account.
+FROM python:3.13.12-slim-bookworm AS wheel
+
+WORKDIR /source
+COPY requirements.lock ./
+# The build backend comes from the lock, by hash, and stays out of the image.
+RUN awk '/^[a-z]/ {wanted = /^(hatchling|packaging|pathspec|pluggy|tomlkit|trove-classifiers)==/} wanted' \
+        requirements.lock >build.lock && \
+    python -m pip install --no-cache-dir --disable-pip-version-check --require-hashes --only-binary :all: \
+        --requirement build.lock
+COPY pyproject.toml ./
+COPY README.md ./
+COPY worker.py ./
+COPY replace_etcd ./replace_etcd
+COPY activities ./activities
+COPY workflows ./workflows
+RUN python -m hatchling build --target wheel
+
 FROM python:3.13.12-slim-bookworm
 
 ENV PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
@@ -9,12 +26,11 @@ WORKDIR /app
 COPY requirements-runtime.lock ./
 RUN python -m pip install --no-cache-dir --disable-pip-version-check --require-hashes --only-binary :all: \
     --requirement requirements-runtime.lock
+# The installed distribution has the version that `doctor` reports, and the command `replace-etcd`. pip compiles the
+# bytecode, without which the imports at each start take three times as long.
+COPY --from=wheel /source/dist ./dist
+RUN python -m pip install --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl
 COPY worker.py ./
-COPY replace_etcd ./replace_etcd
-COPY activities ./activities
-COPY workflows ./workflows
-# Without compiled bytecode, the imports at each start take three times as long.
-RUN python -m compileall -q worker.py replace_etcd activities workflows
 
 USER 10001:10001
 CMD ["python", "worker.py"]

@@ -10,6 +10,11 @@
 # server and its tools have the release that `make demo` runs. docs/install.md says with which images this is tested.
 name: replace-etcd
 
+# Only the worker builds this image: Docker can refuse builds that write one tag at the same time. No registry has it.
+x-image: &image
+  image: replace-etcd:0.3.0
+  pull_policy: never
+
 services:
   postgresql:
     image: postgres:16.13
@@ -111,8 +116,7 @@ services:
     entrypoint: ["/bin/sh", "/create-audit.sh"]
 
   audit-schema:
-    image: replace-etcd:0.3.0
-    build: .
+    <<: *image
     depends_on:
       audit-database: {condition: service_completed_successfully}
     environment:
@@ -123,8 +127,7 @@ services:
 
   # Checks that the kubeconfig and the key file are readable, then exits.
   files:
-    build: .
-    image: replace-etcd:0.3.0
+    <<: *image
     user: ${WORKER_USER:-10001:10001}
     network_mode: none
     volumes:
@@ -152,8 +155,8 @@ services:
       - ${ENCRYPTION_KEYS:-}
 
   worker:
+    <<: *image
     build: .
-    image: replace-etcd:0.3.0
     restart: unless-stopped
     depends_on:
       files: {condition: service_completed_successfully}
@@ -188,8 +191,7 @@ services:
   # The HTTP API (docs/api.md): docker compose --profile api up, http://127.0.0.1:8081. Put a TLS proxy in front of
   # it before you expose it to other machines.
   api:
-    build: .
-    image: replace-etcd:0.3.0
+    <<: *image
     profiles: [api]
     restart: unless-stopped
     depends_on:

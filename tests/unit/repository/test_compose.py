@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from lab.temporal_server import DYNAMIC_CONFIG
+from replace_etcd import __version__
 from replace_etcd.temporal import search_attributes
 
 ROOT = Path(__file__).parents[3]
@@ -48,6 +49,17 @@ def test_docker_compose_accepts_the_file() -> None:
 @EACH
 def test_the_image_is_pinned_to_a_release(name: str) -> None:
     assert PINNED.fullmatch(SERVICES[name]["image"])
+
+
+def test_one_service_builds_the_image_and_none_pulls_it() -> None:
+    ours = {
+        name: service for name, service in SERVICES.items() if service["image"].startswith("replace-etcd")
+    }
+    assert [name for name, service in SERVICES.items() if "build" in service] == ["worker"]
+    assert "profiles" not in ours["worker"], "every `up` has to build the image"
+    assert {(one["image"], one["pull_policy"]) for one in ours.values()} == {
+        (f"replace-etcd:{__version__}", "never")
+    }
 
 
 def test_the_base_image_is_pinned_to_a_release() -> None:
@@ -137,7 +149,7 @@ def test_the_image_is_made_of_locked_packages_by_hash() -> None:
 
 
 def test_the_image_gets_everything_that_the_worker_imports_and_nothing_else() -> None:
-    copied = re.findall(r"^COPY (\S+)", DOCKERFILE, re.MULTILINE)
+    copied = set(re.findall(r"^COPY (?!--from)(\S+)", DOCKERFILE, re.MULTILINE))
     let_through = re.findall(r"^!(\S+)", (ROOT / ".dockerignore").read_text(), re.MULTILINE)
     assert sorted(copied) == sorted(let_through)
     assert {"worker.py", "workflows", "activities", "replace_etcd"} <= set(copied)
