@@ -5,7 +5,6 @@ import gc
 import os
 import resource
 import signal
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from datetime import timedelta
@@ -174,7 +173,7 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
     """Check that Temporal and the API server respond, then run the worker until SIGTERM or SIGINT."""
     log = structlog.get_logger()
     runtime = serve_metrics(settings.metrics_address) if settings.metrics_address else None
-    client = await service.connect(runtime, compresses=settings.compress_history)
+    client = await service.connect(runtime or logs.temporal_runtime(), compresses=settings.compress_history)
     await service.register_search_attributes(client)
     identity = TemporalIdentity(await service.cluster_id(client), client.namespace)
     limit = TokenBucket(settings.api_qps, settings.api_burst)
@@ -210,13 +209,13 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
 
 def main() -> int:
     """Run the worker; return 0 after a stop signal, or 2 if a setting is invalid or a server cannot be used."""
+    logs.start()
     try:
         settings = Settings()
     except ValidationError as error:
         wrong = "; ".join(f"REPLACE_ETCD_{str(e['loc'][0]).upper()}: {e['msg']}" for e in error.errors())
-        print(f"worker: {wrong}", file=sys.stderr)  # noqa: T201 - logging is not configured yet
+        structlog.get_logger().error("worker cannot start", reason=wrong)
         return 2
-    logs.configure(settings.log_format)
     _allow_open_files()
     gc.freeze()  # imported modules live forever, so the garbage collector need not scan them
     gc.set_threshold(YOUNG_OBJECTS)

@@ -2,15 +2,24 @@
 
 Every line of a step has the workflow id, run id, activity, attempt, user cluster and replica. Workflows and activities
 use `workflow.logger` and `activity.logger`; structlog formats all lines.
+
+A log collector rejects a line that is not JSON. So `start` also routes to the log what would bypass it: warnings,
+uncaught errors and text that a library prints. `SDK_LOGGING` does the same for the native core of Temporal's SDK.
 """
 
+import io
 import logging
 import sys
+import threading
+from contextvars import ContextVar
+from types import TracebackType
 from typing import Any
 
 import structlog
+from pydantic_settings import BaseSettings, SettingsConfigDict
 from structlog.typing import EventDict, Processor
 from temporalio import activity
+from temporalio.runtime import LogForwardingConfig, LoggingConfig, Runtime, TelemetryConfig
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
 from replace_etcd.errors import ReplacementError
@@ -22,20 +31,62 @@ FROM_TEMPORAL = {
     "activity_type": "activity",
     "attempt": "attempt",
 }
+SDK_LOGGING = LoggingConfig(
+    filter=LoggingConfig.default.filter,
+    forwarding=LogForwardingConfig(
+        logging.getLogger("temporalio"), prepend_target_on_message=False, append_log_fields_to_message=False
+    ),
+)
+"""For every `Runtime`. Without it, the SDK's core writes coloured text directly to the process's output."""
+
+_IS_PRINTING = ContextVar("is_printing", default=False)
+
+
+class _Format(BaseSettings):
+    """The log format by itself, which is needed to report that another setting is invalid."""
+
+    model_config = SettingsConfigDict(env_prefix="REPLACE_ETCD_")
+
+    log_format: str = "auto"
+
+
+def start() -> None:
+    """Set up logging for a server process, before the process does anything that can fail."""
+    log_format = _Format().log_format
+    configure(log_format)
+    if not _is_json(log_format):
+        return
+    logging.captureWarnings(True)
+    sys.excepthook = _log_uncaught
+    threading.excepthook = lambda e: _log_uncaught(e.exc_type, e.exc_value, e.exc_traceback)
+    sys.unraisablehook = lambda e: _log_uncaught(e.exc_type, e.exc_value, e.exc_traceback)
+    sys.stdout, sys.stderr = _PrintedText("stdout", logging.INFO), _PrintedText("stderr", logging.WARNING)
+
+
+def writes_json() -> bool:
+    """Whether `start` has limited this process's output to JSON."""
+    return isinstance(sys.stderr, _PrintedText)
+
+
+def temporal_runtime() -> Runtime:
+    """Return a runtime for Temporal's client whose lines go to this log."""
+    return Runtime(telemetry=TelemetryConfig(logging=SDK_LOGGING))
 
 
 def configure(log_format: str) -> None:
     """Use one format for every log line of the process, including the lines of libraries."""
-    console = log_format == "console" or (log_format == "auto" and sys.stderr.isatty())
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.stdlib.add_log_level,
         structlog.stdlib.ExtraAdder(),
         _flatten_temporal_fields,
+        _unpack_library_fields,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
         structlog.processors.format_exc_info,
     ]
-    renderer: Processor = structlog.dev.ConsoleRenderer() if console else structlog.processors.JSONRenderer()
+    renderer: Processor = (
+        structlog.processors.JSONRenderer() if _is_json(log_format) else structlog.dev.ConsoleRenderer()
+    )
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
@@ -52,6 +103,51 @@ def configure(log_format: str) -> None:
         logger_factory=structlog.stdlib.LoggerFactory(),
         cache_logger_on_first_use=True,
     )
+
+
+def _is_json(log_format: str) -> bool:
+    return log_format == "json" or (log_format == "auto" and not sys.stderr.isatty())
+
+
+def _log_uncaught(
+    kind: type[BaseException], error: BaseException | None, trace: TracebackType | None
+) -> None:
+    if not issubclass(kind, SystemExit):  # which ends a thread without an error
+        structlog.get_logger().error("uncaught error", exc_info=(kind, error, trace))
+
+
+class _PrintedText(io.TextIOBase):
+    """Replaces a standard stream, and logs each line that is written to it."""
+
+    encoding = "utf-8"
+
+    def __init__(self, stream: str, level: int) -> None:
+        self._stream, self._level = stream, level
+        self._unfinished = ""
+        self._lock = threading.RLock()
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, text: str) -> int:
+        with self._lock:
+            *lines, self._unfinished = (self._unfinished + text).split("\n")
+        for line in lines:
+            self._log(line)
+        return len(text)
+
+    def flush(self) -> None:
+        self.write("\n")
+
+    def _log(self, line: str) -> None:
+        # A handler that cannot write reports its failure to this stream, which must not call the handler again.
+        if not line.strip() or _IS_PRINTING.get():
+            return
+        token = _IS_PRINTING.set(True)
+        try:
+            logging.getLogger(self._stream).log(self._level, "%s", line, extra={"stream": self._stream})
+        finally:
+            _IS_PRINTING.reset(token)
 
 
 class StepLogs(Interceptor):
@@ -105,4 +201,12 @@ def _flatten_temporal_fields(_logger: Any, _method: str, event: EventDict) -> Ev
         for key, name in FROM_TEMPORAL.items():
             if key in unfolded:
                 event.setdefault(name, unfolded[key])
+    return event
+
+
+def _unpack_library_fields(_logger: Any, _method: str, event: EventDict) -> EventDict:
+    """Replace the object that the SDK's core attaches with its contents, and drop uvicorn's coloured copy of a line."""
+    event.pop("color_message", None)
+    if (entry := event.pop("temporal_log", None)) is not None:
+        event["sdk_target"], event["sdk_fields"] = entry.target, entry.fields
     return event
