@@ -22,6 +22,7 @@ __all__ = ["control_plane", "pki"]
 
 Line = dict[str, Any]
 WITHIN = 90
+SECRET, TOKEN = tokens.new_token("ann", ["read"])
 SERVERS = {"worker": (WORKER,), "api": (COMMAND, "api")}
 EACH = pytest.mark.parametrize("name", SERVERS)
 NOISE = """
@@ -120,8 +121,7 @@ async def running(name: str, *words: str, **settings: str) -> AsyncIterator[Serv
 @pytest.fixture
 def token_file(tmp_path: Path) -> dict[str, str]:
     """The setting that names a file with one token."""
-    _, token = tokens.new_token("ann", ["read"])
-    tokens.add(tmp_path / "tokens", token)
+    tokens.add(tmp_path / "tokens", TOKEN)
     return {"REPLACE_ETCD_API_TOKENS_FILE": str(tmp_path / "tokens")}
 
 
@@ -201,7 +201,8 @@ async def test_uvicorn_s_and_the_sdk_s_lines_of_an_api_that_loses_temporal(
         writer.close()
         await temporal.process.kill()
         async with httpx.AsyncClient(base_url=url, timeout=WITHIN) as http:
-            answer = await http.get("/readyz")
+            # The SDK retries this request's call of Temporal, and logs that; it does not retry the call of /readyz.
+            answer = await http.get("/v1/replacements/any", headers={"Authorization": f"Bearer {SECRET}"})
         assert answer.is_server_error
         await api.until(lambda line: "sdk_target" in line)
         api.process.terminate()

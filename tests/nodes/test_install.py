@@ -1,0 +1,131 @@
+"""The commands of docs/install.md start the workers as Pods, which then replace a member of another product than GKE's.
+
+The workers have only the permissions that were installed, in a namespace that enforces restricted Pod Security.
+"""
+
+import asyncio
+import json
+import socket
+import sys
+from contextlib import asynccontextmanager
+
+import pytest
+import pytest_asyncio
+
+from lab.fixture.names import NAMESPACE, OWNER_NAMESPACE
+from lab.real_nodes.models import Reset
+from lab.real_nodes.network import node_address
+from lab.relay import Relay
+from replace_etcd import __version__
+from tests.nodes.worker_image import worker_image
+from tests.support.admin_shell import AdminShell, commands_of
+from tests.support.backends.real_nodes import real_nodes_backend
+from tests.support.product import replaced, running_product
+from tests.support.worker_account import Identity
+
+pytestmark = [
+    pytest.mark.needs("real nodes", "all situations", "helm"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
+
+WORKERS = "kubectl --namespace replace-etcd"
+LISTEN = """
+import socket, sys
+with socket.socket(socket.AF_UNIX) as test, socket.create_server((sys.argv[1], 7233)) as listener:
+    test.connect(sys.argv[2])
+    socket.send_fds(test, [b"."], [listener.fileno()])
+"""
+TEMPORAL = f"""
+apiVersion: v1
+kind: Service
+metadata: {{name: temporal}}
+spec: {{ports: [{{port: 7233}}]}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {{name: temporal, labels: {{kubernetes.io/service-name: temporal}}}}
+addressType: IPv4
+ports: [{{name: "", port: 7233}}]
+endpoints: [{{addresses: [{node_address(1)}]}}]
+"""
+"""In the namespace `example`, this is the documentation's temporal.example:7233."""
+UNINSTALL = {
+    "Helm": "helm uninstall replace-etcd --namespace replace-etcd",
+    "Kustomize": "kubectl delete -k install --wait=false",
+}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def product(tmp_path_factory):
+    """A lab with an audit log and no worker, whose Temporal can be reached at the first node."""
+    directory = tmp_path_factory.mktemp("product")
+    backend = real_nodes_backend(directory, audit_log=directory / "audit.log")
+    async with running_product(backend, directory) as running, temporal_on_node(running):
+        yield running
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory):
+    return worker_image(f"registry.example/replace-etcd:{__version__}", tmp_path_factory.mktemp("image"))
+
+
+@asynccontextmanager
+async def temporal_on_node(product):
+    """A socket stays in the network namespace that created it, so a process on the node hands one to the test."""
+    path = product.directory / "handover"
+    with socket.create_server(str(path), family=socket.AF_UNIX) as handover:
+        await product.lab.run_on_node("node-1", sys.executable, "-c", LISTEN, node_address(1), str(path))
+        with handover.accept()[0] as connection:
+            _, (descriptor,), _, _ = socket.recv_fds(connection, 1, 1)
+    port = product.temporal.address.rpartition(":")[2]
+    relay = Relay(socket.socket(fileno=descriptor), int(port))
+    await relay.start()
+    try:
+        yield
+    finally:
+        await relay.stop()
+
+
+@pytest.mark.parametrize(("way", "shape"), [("Helm", "kamaji"), ("Kustomize", "kcp")])
+async def test_installed_workers_replace_a_member(product, image, tmp_path, way, shape):
+    """Kamaji needs a client Pod, a patched Service and a temporary PDB; kcp's PDB has to be found by its selector."""
+    await product.backend.reset(Reset(options={"shape": shape}, images=[image]))
+    shell, name = AdminShell(tmp_path, product.lab.kubeconfig), product.backend.shape.stateful_set
+
+    async def run(script):
+        return await asyncio.to_thread(shell.run, script)
+
+    await product.backend.apply(TEMPORAL, "example")
+    await run(f"kubectl delete namespace {OWNER_NAMESPACE}")
+    await run("kubectl create namespace replace-etcd --dry-run=client -o yaml | kubectl apply -f -")
+    await run("kubectl label namespace replace-etcd pod-security.kubernetes.io/enforce=restricted")
+    (commands,) = commands_of(way)
+    commands = commands.replace("my-etcd", NAMESPACE)
+    if way == "Helm":  # with fewer permissions than the documentation's
+        entry = {"name": NAMESPACE, "statefulSets": [name], "podDisruptionBudgets": [f"{name}-pdb"]}
+        fewer = f"--set-json 'namespaces={json.dumps([entry])}' --set newVolumes=false,copyConfigMaps=false"
+        commands = commands.replace(f"--set 'namespaces={{{NAMESPACE}}}'", fewer)
+        assert fewer in commands
+    await run(commands)
+    try:
+        await run(
+            f"{WORKERS} rollout status deployment/replace-etcd-worker --timeout=180s ||"
+            f" {{ {WORKERS} describe replicasets,pods; {WORKERS} logs deployment/replace-etcd-worker; false; }} >&2"
+        )
+        cli = f"{WORKERS} exec deployment/replace-etcd-worker -- replace-etcd"
+        doctor = json.loads(await run(f"{cli} doctor --user-cluster {NAMESPACE} --json"))
+        assert doctor["worker"]["version"] == __version__
+
+        await product.lab.start_traffic()
+        await product.backend.damage(f"{name}-1")
+        result = await product.result(await product.start())
+        replaced(result, await product.judgement())
+
+        log = await run(f"{WORKERS} logs --selector app=replace-etcd-worker --tail=-1")
+        assert "remove_member" in {json.loads(line).get("activity") for line in log.splitlines()}
+        refused = Identity(product.lab, product.directory, product.kube).refused()
+        assert not {one for one in refused if not one.startswith("list /api/v1/pods?")}, (
+            "only other tenants' pods"
+        )
+    finally:
+        await run(UNINSTALL[way])
