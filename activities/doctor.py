@@ -18,6 +18,7 @@ from replace_etcd.preflight.credentials.rights import (
     GRANT_LIST,
     Right,
     common_rights,
+    _drain_rights as drain_rights,
     evidence_of,
     janitor_rights,
     missing_rights,
@@ -61,7 +62,10 @@ class DoctorActivities:
     async def _rights(self, findings: Findings, user_cluster: str) -> None:
         wanted = common_rights(self._tools.settings)
         missing = await missing_rights(self._tools, wanted)
-        findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
+        if missing and set(missing) <= set(map(str, drain_rights())):
+            findings.warn("permissions, everywhere", evidence_of(missing, len(wanted)), GRANT)
+        else:
+            findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
         if user_cluster:
             here = [each for each in await self._rights_in(user_cluster) if each not in wanted]
             missing = await missing_rights(self._tools, here)

@@ -91,6 +91,8 @@ class ImageBuilder:
         """Build an image and return its manifest."""
         parts = (_tools(image.tools), _etcd(image.etcd), image.files)
         layers = [self._layer(files) for files in parts if files]
+        if image.layer:
+            layers.append(self._store("application/vnd.oci.image.layer.v1.tar", image.layer.read_bytes()))
         configuration = {
             "architecture": ARCHITECTURES.get(platform.machine(), platform.machine()),
             "os": "linux",

@@ -22,6 +22,8 @@ class Image(BaseModel):
     """The folder with the etcd, etcdctl and etcdutl that the image has in /usr/local/bin."""
     files: dict[str, Path] = {}
     """Further files of this machine, by their path in the image."""
+    layer: Path | None = None
+    """A tar archive with further files, for whole directories."""
     entrypoint: list[str] = []
     user: str = ""
 

@@ -23,6 +23,7 @@ from replace_etcd.api.services import Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper
+from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings, task_queue_of
 from replace_etcd.temporal import service
 
@@ -44,7 +45,7 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
     config = _config(settings)
     listener = _listen(settings)
     try:
-        client = await service.connect()
+        client = await service.connect(logs.temporal_runtime())
         async with _services(client, settings, tokens, shared) as services:
             server = _Server(config, settings.max_connections)
             config.app = ConnectionLimit(application.build(services), services, server.is_full)

@@ -11,6 +11,7 @@ from temporalio.common import MetricGaugeFloat, MetricMeter
 from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 
 from replace_etcd.errors import ReplacementError
+from replace_etcd.runtime.logs import SDK_LOGGING
 
 STEP_SECONDS = (0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0, 7200.0)
 """The SDK's own buckets end at a minute, and a member may take an hour to catch up."""
@@ -42,7 +43,9 @@ def serve_metrics(address: str) -> Runtime:
         histogram_bucket_overrides=dict.fromkeys(TIMED_STEPS, STEP_SECONDS),
     )
     try:
-        return Runtime(telemetry=TelemetryConfig(metrics=prometheus, attach_service_name=False))
+        return Runtime(
+            telemetry=TelemetryConfig(logging=SDK_LOGGING, metrics=prometheus, attach_service_name=False)
+        )
     except ValueError as error:
         raise ReplacementError(
             f"REPLACE_ETCD_METRICS_ADDRESS={address} cannot be used: {error}; set it to an IP address and a free port"

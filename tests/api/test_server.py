@@ -17,7 +17,6 @@ import replace_etcd.api
 from lab.temporal_server import TemporalServer
 from replace_etcd.api import tokens
 from replace_etcd.cli.commands.api import serve_api
-from replace_etcd.runtime import logs
 from tests.support.addresses import refused_address
 from tests.support.api_process import said, serving
 
@@ -129,7 +128,6 @@ def test_invalid_setting_is_reported_in_one_sentence(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     tokens.add(tmp_path / "tokens", tokens.new_token("ann", ["read"])[1])
-    monkeypatch.setattr(logs, "configure", lambda _: None)
     with refused_address() as address:
         values = {name: value.format(folder=tmp_path, address=address) for name, value in changed.items()}
         for name, value in (environment | values).items():

@@ -81,6 +81,6 @@ if __name__ == "__main__":
     import worker
 
     code = worker.main()
-    sys.stdout.write("\n" + json.dumps(registered | schemas()) + "\n")
-    sys.stdout.flush()
+    sys.__stdout__.write("\n" + json.dumps(registered | schemas()) + "\n")
+    sys.__stdout__.flush()
     os._exit(code)  # Temporal's native threads may abort a process that ends otherwise

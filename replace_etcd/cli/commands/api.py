@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
+import structlog
 import typer
 from pydantic import ValidationError
 
@@ -39,6 +40,7 @@ def serve(context: typer.Context, *, listen: Listen = None) -> None:
     audit database (docs/api.md). Exit codes: 0 stopped, 2 the server cannot start.
     """
     if context.invoked_subcommand is None:
+        logs.start()
         raise typer.Exit(serve_api(listen))
 
 
@@ -75,16 +77,21 @@ def serve_api(listen: str | None) -> int:
     try:
         from replace_etcd.api import server  # noqa: PLC0415 - the extra may not be installed
     except ModuleNotFoundError as error:
-        print_message(f"the API needs the package {error.name}: install replace-etcd[api]")
-        return Exit.BAD_INPUT
+        return _cannot_start(f"the API needs the package {error.name}: install replace-etcd[api]")
     try:
         settings, shared = _settings(listen)
-        logs.configure(shared.log_format)
         asyncio.run(server.serve(settings, shared))
     except (ValueError, service.NotReady, server.CannotServe) as error:
-        print_message(str(error))
-        return Exit.BAD_INPUT
+        return _cannot_start(str(error))
     return Exit.OK
+
+
+def _cannot_start(reason: str) -> int:
+    if logs.writes_json():
+        structlog.get_logger().error("the API cannot start", reason=reason)
+    else:
+        print_message(reason)
+    return Exit.BAD_INPUT
 
 
 def _settings(listen: str | None) -> tuple[ApiSettings, Settings]:

@@ -66,7 +66,7 @@ def test_api_connects_to_the_temporal_that_its_options_name(
 ) -> None:
     tokens.add(tmp_path / "tokens", tokens.new_token("ann", ["read"])[1])
     monkeypatch.setenv("REPLACE_ETCD_API_TOKENS_FILE", str(tmp_path / "tokens"))
-    monkeypatch.setattr(logs, "configure", lambda _: None)
+    monkeypatch.setattr(logs, "start", lambda: None)
     with refused_address() as other, refused_address() as address:
         monkeypatch.setenv("TEMPORAL_ADDRESS", other)
         answer = CliRunner().invoke(app, ["api", "--listen", "127.0.0.1:0", "--address", address])
