@@ -4,11 +4,12 @@ The worker's settings take precedence. Values that they do not set come from the
 variables, from a probe that runs `etcdctl`, and from etcd's own flags.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.kubernetes.shapes.pod_template import arguments, expand, option
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
 
@@ -23,6 +24,14 @@ CREDENTIALS = ("ETCDCTL_USER", "ETCDCTL_PASSWORD")  # never unset: they conflict
 PASSWORD_FILE = "ETCD_ROOT_PASSWORD_FILE"  # noqa: S105 - the name of a variable
 ROOT_PASSWORD = ("ETCD_ROOT_PASSWORD", PASSWORD_FILE)
 TYPED = ("ENDPOINTS", "CACERT", "CERT", "KEY", "COMMAND_TIMEOUT", "DIAL_TIMEOUT", "WRITE_OUT")
+"""The options that replace-etcd passes. `etcdctl` exits if the variable of one of them exists, even if it is empty."""
+SKIP_VERIFY = "INSECURE_SKIP_TLS_VERIFY"
+UNUSABLE = ("WRITE_OUT", "HEX", "CLUSTER", "DISCOVERY_SRV")
+"""The variables that change the format of the answers, or which members answer."""
+TIMEOUTS = ("COMMAND_TIMEOUT", "DIAL_TIMEOUT")
+LONGEST_TIMEOUT_SECONDS = 10
+"""A longer timeout would outlast the exec that probes a dead member."""
+SECONDS_OF = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600}
 UNSPECIFIED = ("0.0.0.0", "::")  # noqa: S104 - addresses on which etcd listens
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
 
@@ -53,6 +62,8 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
         files = [own, *_files_of_peers(container, own, namespace)]
         if not own and _serves_without_tls(container, namespace):
             files = [WITHOUT_TLS]
+        elif not own and _signs_own_certificate(container):
+            files, update["skips_verification"] = [WITHOUT_TLS], True
     endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
     if "client_endpoint" in settings.model_fields_set or not endpoints:
         endpoints = [settings.client_endpoint]
@@ -63,23 +74,37 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
     ]
 
 
-def without_env(access: EtcdctlAccess, container: Object) -> EtcdctlAccess:
-    """Adapt the access to an image without the `env` program, in which variables cannot be unset.
+def without_env(access: EtcdctlAccess, container: Object, seen: Collection[str] = ()) -> EtcdctlAccess:
+    """Adapt the access to an image without the `env` program: each variable that exists takes the place of our option.
 
-    An option is omitted if its `ETCDCTL_*` variable already has the same value. The variables that remain in `clear`
-    conflict with our options.
+    `seen` has the variables that `etcdctl` has named in its errors; they may come from a Secret or from the image. The
+    variables that remain in `clear` cannot be used.
     """
-    # A value from `valueFrom` is not known here, so it is treated as different.
     values = {each["name"]: each.get("value") for each in container.get("env") or []}
-    typed = {VARIABLE + name: name.lower() for name in TYPED}
-    named = [name for name in access.clear if name in values and name in typed]
-    same = [name for name in named if values[name] and values[name] == getattr(access, typed[name], None)]
+    names = [
+        name.removeprefix(VARIABLE) for name in dict.fromkeys([*values, *seen]) if name.startswith(VARIABLE)
+    ]
+    passed = (*TYPED, SKIP_VERIFY) if access.skips_verification else TYPED
+    too_long = [name for name in TIMEOUTS if _seconds(values.get(VARIABLE + name)) > LONGEST_TIMEOUT_SECONDS]
+    unusable = [name for name in names if name in (*UNUSABLE, *too_long)]
+    used = [name for name in names if name in passed and name not in unusable]
     return access.model_copy(
         update={
-            "clear": [name for name in named if name not in same],
-            "already_set": [typed[name] for name in same],
+            "clear": [VARIABLE + name for name in unusable],
+            "already_set": [name.lower().replace("_", "-") for name in used],
         }
     )
+
+
+def conflicts_in(said: str) -> list[str]:
+    """Return the variables that `etcdctl` has refused in these errors, because their option was given as well."""
+    return list(dict.fromkeys(re.findall(rf"conflicting environment variable.*?({VARIABLE}\w+)", said)))
+
+
+def _seconds(duration: str | None) -> float:
+    """Parse a duration of Go, such as `1m30s`; 0 if the value is not known."""
+    parts = re.findall(rf"(\d*\.?\d+)({'|'.join(SECONDS_OF)})", duration or "")
+    return sum(float(number) * SECONDS_OF[unit] for number, unit in parts)
 
 
 def credentials_of(container: Object) -> list[Object]:
@@ -154,6 +179,13 @@ def _endpoints(container: Object, namespace: str) -> Iterator[str]:
     if option(container, "listen-client-urls"):
         # A URL without the pod's name may be a Service for all members.
         yield from (url for url in _urls(container, "advertise-client-urls", namespace) if POD in url)
+
+
+def _signs_own_certificate(container: Object) -> bool:
+    """Whether `--auto-tls` is on. As a flag it needs no value, and `option` then returns the next word."""
+    words = [word.strip("\"'") for word in " ".join(arguments(container)).split()]
+    is_flag = "--auto-tls" in words or "-auto-tls" in words
+    return is_flag or (option(container, "auto-tls") or "").lower() in ("true", "t", "1")
 
 
 def _serves_without_tls(container: Object, namespace: str) -> bool:

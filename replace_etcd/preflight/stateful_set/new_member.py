@@ -1,7 +1,6 @@
 """Preflight: checks that the survivors can resolve the new member's name, and that no probe restarts it too early."""
 
 from replace_etcd.cluster import SERVICE, Object
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes import kubectl_commands
@@ -92,9 +91,7 @@ async def _publishes_unready_pods(state: PreflightState, service: str) -> bool |
     pod, urls = state.pods[state.replica], state.failed_member.client_urls
     if is_ready(pod) or not pod["status"].get("podIP") or not urls:
         return None
-    answer = await Survivors(state.tools).run(
-        state, state.survivors[0].pod, ENDPOINT_STATUS, endpoint=urls[0], seconds=DNS_SECONDS
-    )
+    answer = await Survivors(state.tools).probe(state, state.survivors[0].pod, urls[0], seconds=DNS_SECONDS)
     return "no such host" not in answer.stderr
 
 

@@ -1,0 +1,72 @@
+"""Runs `etcdctl` in a container whose ETCDCTL_ENDPOINTS cannot be unset, because the image has no `env` and no shell.
+
+`etcdctl` exits if it is also given `--endpoints`, so the variable decides which member answers. That is safe only if
+the variable names the pod's own member: behind a Service or a list, the failed member could answer for a survivor, or
+receive a change. The value may come from a Secret or from the image, so it is not computed here. `endpoint status`
+prints it, and no member counts as a survivor without that answer.
+"""
+
+import json
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import POD, AdminCluster, CommandResult, Object
+from replace_etcd.errors import NotYet
+from replace_etcd.etcd.command_results import error_message
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, is_address
+from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK, UNSPECIFIED
+
+STATUS_OF_ALL = [*ENDPOINT_STATUS, "--cluster"]
+"""The only way to ask another member: it reads the member list, and then asks every advertised client URL."""
+SHORTEST_SECONDS = 1.0
+"""The shortest timeout of `STATUS_OF_ALL`, because the timeout also applies to reading the member list."""
+
+
+async def only_of_own_member(
+    cluster: AdminCluster, namespace: str, pod: str, answer: CommandResult
+) -> CommandResult:
+    """Return the answer of `endpoint status`, or a failure if it is not from the pod's own member alone."""
+    endpoints = [each["Endpoint"] for each in _entries(answer)]
+    if not endpoints:
+        return answer
+    if len(endpoints) == 1 and answer.exit_code == 0 and await _is_own(cluster, namespace, pod, endpoints[0]):
+        return answer
+    reached = ", ".join(endpoints) + (" and more" if answer.exit_code else "")
+    return CommandResult("", f"ETCDCTL_ENDPOINTS names {reached}, not only the member of {pod}", 1)
+
+
+async def _is_own(cluster: AdminCluster, namespace: str, pod: str, endpoint: str) -> bool:
+    host = _host(endpoint)
+    if endpoint.startswith("unix") or host in (*LOOPBACK, *UNSPECIFIED) or host.partition(".")[0] == pod:
+        return True
+    found = await cluster.get(POD, pod, namespace) if is_address(_url(endpoint)) else None
+    status: Object = (found or {}).get("status") or {}
+    return host in (status.get("podIP"), *(each["ip"] for each in status.get("podIPs") or []))
+
+
+def status_at(url: str, of_all: CommandResult, *, may_be_removed: bool) -> CommandResult:
+    """Return the status of the member at `url`, from the result of `STATUS_OF_ALL` in another member's pod.
+
+    Raises `NotYet` if that result says nothing about the member: not even the pod's own member has answered, or `url`
+    was not asked because no member advertises it. The second is expected if the member `may_be_removed`.
+    """
+    entries = _entries(of_all)
+    if not entries:
+        raise NotYet(f"{url} could not be probed: {error_message(of_all.stderr)}")
+    if wanted := [each for each in entries if each["Endpoint"] == url]:
+        return CommandResult(json.dumps(wanted), "", 0)
+    if url not in of_all.stderr and not may_be_removed:
+        raise NotYet(f"{url} could not be probed: with ETCDCTL_ENDPOINTS, only advertised URLs can be asked")
+    return CommandResult("", of_all.stderr or f"no member advertises {url}", 1)
+
+
+def _entries(answer: CommandResult) -> list[Object]:
+    """Return the statuses in the output. `etcdctl` prints those that it has received even if another request fails."""
+    return (json.loads(answer.stdout) or []) if answer.stdout.lstrip().startswith("[") else []
+
+
+def _url(endpoint: str) -> str:
+    return endpoint if "://" in endpoint else f"//{endpoint}"
+
+
+def _host(endpoint: str) -> str:
+    return urlsplit(_url(endpoint)).hostname or ""
