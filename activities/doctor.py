@@ -2,21 +2,20 @@
 
 import os
 from contextlib import suppress
+from dataclasses import replace
 from importlib.metadata import PackageNotFoundError, version
 
-from replace_etcd.cluster import PDB, Object
+from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden, ReplacementError
-from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
-from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, read_etcd
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index
+from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
+from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
-    Right,
     common_rights,
     evidence_of,
     janitor_rights,
@@ -24,13 +23,19 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     with_names,
 )
-from replace_etcd.preflight.state import Findings
-from replace_etcd.preflight.stateful_set.budget import find_budget
+from replace_etcd.preflight.objects import check_manifest
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.stateful_set.budget import check_budget, find_budget
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
+from replace_etcd.runtime.gather import gather
+from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import FIRST, step
+from replace_etcd.survey.hosted_etcds import judge, manifest_state
 from replace_etcd.survey.one_etcd import check_health
 from replace_etcd.toolbox import Toolbox
+
+SEE_PLAN = "`replace-etcd plan` has the remedy"
 
 
 class DoctorActivities:
@@ -59,24 +64,47 @@ class DoctorActivities:
         findings.ok("admin cluster", f"Kubernetes {await self._tools.cluster.version()} answers the worker")
 
     async def _rights(self, findings: Findings, user_cluster: str) -> None:
-        wanted = common_rights(self._tools.settings)
+        """Check the permissions of a replacement with the default options, which drain the node only for the vendor."""
+        settings, is_vendors = self._tools.settings, await self._may_be_vendors(user_cluster)
+        wanted = common_rights(settings, whole_node=is_vendors)
         missing = await missing_rights(self._tools, wanted)
         findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
-        if user_cluster:
-            here = [each for each in await self._rights_in(user_cluster) if each not in wanted]
-            missing = await missing_rights(self._tools, here)
-            findings.judge(
-                f"permissions, {user_cluster}", not missing, evidence_of(missing, len(here)), GRANT
-            )
+        if not user_cluster:
+            return
+        named = [await self._with_names(one) for one in await self._stateful_sets(user_cluster)] or [settings]
+        here = [
+            right
+            for each in named
+            for right in rights(each, user_cluster, whole_node=is_vendors, is_vendors=is_vendors)
+            if right not in wanted
+        ]
+        here = list(dict.fromkeys(here))
+        missing = await missing_rights(self._tools, here)
+        findings.judge(f"permissions, {user_cluster}", not missing, evidence_of(missing, len(here)), GRANT)
 
-    async def _rights_in(self, user_cluster: str) -> list[Right]:
-        settings, found = self._tools.settings, None
+    async def _with_names(self, stateful_set: Object) -> Settings:
+        settings, name = self._tools.settings, stateful_set["metadata"]["name"]
+        budget = None if name == settings.stateful_set else await find_budget(self._tools, stateful_set)
+        return with_names(settings, name, budget["metadata"]["name"] if budget else "")
+
+    async def _stateful_sets(self, user_cluster: str) -> list[Object]:
+        """Return the StatefulSets among which `plan` would choose in the namespace."""
         with suppress(Forbidden):  # the permission check reports this permission as missing
-            found = (await find_stateful_set(self._tools, user_cluster)).stateful_set
-        is_vendors = is_of_runbook(found or {}, settings.stateful_set)
-        if found:
-            settings = with_names(settings, found["metadata"]["name"])
-        return rights(settings, user_cluster, whole_node=True, is_vendors=is_vendors)
+            found = await find_stateful_set(self._tools, user_cluster)
+            return [found.stateful_set] if found.stateful_set else found.several
+        return []
+
+    async def _may_be_vendors(self, user_cluster: str) -> bool:
+        """Whether the vendor's runbook may apply: in the namespace, or else anywhere. True if that is not known."""
+        usual = self._tools.settings.stateful_set
+        try:
+            if user_cluster:
+                found = await self._stateful_sets(user_cluster) or [{}]
+            else:
+                found = await self._tools.cluster.find(STATEFUL_SET, fields=f"metadata.name={usual}")
+        except ReplacementError:  # the checks of the admin cluster and of the permissions report the cause
+            return True
+        return any(is_of_runbook(one, usual) for one in found)
 
     async def _janitor(self, findings: Findings, _: str) -> None:
         """Check the janitor's permissions: its Schedule runs without an error even if it may not list any record."""
@@ -96,16 +124,15 @@ class DoctorActivities:
         )
         findings.judge("stop for the fleet", reason is None, reason or "replacements are allowed", way_out)
 
-    async def _settings(self, findings: Findings, _: str) -> None:
+    async def _settings(self, findings: Findings, user_cluster: str) -> None:
         settings = self._tools.settings
-        if settings.utility_image == type(settings).model_fields["utility_image"].default:
-            findings.warn(
-                "utility image",
-                settings.utility_image,
-                "set REPLACE_ETCD_UTILITY_IMAGE to the tag of your version",
-            )
-        else:
+        if settings.utility_image != type(settings).model_fields["utility_image"].default:
             findings.ok("utility image", settings.utility_image)
+        elif await self._may_be_vendors(user_cluster):
+            way_out = "set REPLACE_ETCD_UTILITY_IMAGE to the tag of your version"
+            findings.warn("utility image", settings.utility_image, way_out)
+        else:
+            findings.ok("utility image", PUBLIC_UTILITY_IMAGE)
         directory = settings.snapshot_dir
         if directory is None:
             findings.warn("snapshots", "no snapshots are kept", "set REPLACE_ETCD_SNAPSHOT_DIR")
@@ -115,46 +142,54 @@ class DoctorActivities:
             findings.judge("snapshots", usable, f"{directory} on {host()}", way_out)
 
     async def _user_cluster(self, findings: Findings, user_cluster: str) -> None:
-        settings, cluster = self._tools.settings, self._tools.cluster
-        which = await find_stateful_set(self._tools, user_cluster)
-        if (found := which.stateful_set) is None:
-            findings.refuse("etcd", which.why_not, which.way_out)
-            return
-        try:
-            evidence = await self._etcd(found)
-        except NotFound as error:
-            findings.refuse(
-                "etcd",
-                str(error),
-                "set REPLACE_ETCD_CONTAINER; replace-etcd plan has the commands that set the flag",
-            )
-            return
-        findings.ok("etcd", evidence)
-        await check_health(self._tools, found, findings)
-        name = usual_budget_name(found["metadata"]["name"], settings)
-        budget = await cluster.get(PDB, name, user_cluster) or await find_budget(self._tools, found)
-        if budget is None:
-            way_out = "a temporary PDB protects the survivors during a replacement; or set REPLACE_ETCD_PDB"
-            findings.warn("PodDisruptionBudget", f"there is no {user_cluster}/{name}", way_out)
-        else:
-            findings.ok("PodDisruptionBudget", f"{user_cluster}/{budget['metadata']['name']}")
+        found = await find_stateful_set(self._tools, user_cluster)
+        stateful_sets = [found.stateful_set] if found.stateful_set else found.several
+        if not stateful_sets:
+            findings.refuse("etcd", found.why_not, found.way_out)
+        for one, checks in zip(stateful_sets, await gather(*map(self._etcd, stateful_sets)), strict=True):
+            of = f", {one['metadata']['name']}" if found.several else ""
+            findings.checks += [check.model_copy(update={"name": check.name + of}) for check in checks]
 
-    async def _etcd(self, stateful_set: Object) -> str:
-        template = stateful_set["spec"]["template"]["spec"]
-        name = container_name(stateful_set, self._tools.settings.container)
-        image = template["containers"][container_index(template, name)].get("image", "no image")
-        config_maps = await read_config_maps(
-            self._tools.cluster,
-            stateful_set["metadata"]["namespace"],
-            [template],
-            name,
-            first_pod=f"{stateful_set['metadata']['name']}-0",
+    async def _etcd(self, stateful_set: Object) -> list[Check]:
+        """Return the judgement that `discover` and `plan` have of the StatefulSet, its members' health, and its PDB."""
+        findings, judged = Findings(), await judge(self._tools, stateful_set, with_remedy=True)
+        state = judged.state if judged else manifest_state(self._tools, stateful_set)
+        if judged is None:  # only the settings can say which container runs etcd
+            await check_manifest(state)
+        summary = _summary(state, judged.etcd if judged else None)
+        findings.checks += [summary, *_with_verdict(state.findings, Verdict.WARN)]
+        if state.container and stateful_set["spec"]["replicas"]:
+            await check_health(self._tools, stateful_set, findings)
+        if state.findings.may_go_on:
+            await check_budget(replace(state, findings=findings))
+        return findings.checks
+
+
+def _summary(state: PreflightState, etcd: HostedEtcd | None) -> Check:
+    """Return the check `etcd`: the reason why no member can be replaced, or else how a new member joins."""
+    refusals, why_not = _with_verdict(state.findings, Verdict.REFUSE), etcd.why_not if etcd else ""
+    if refusals:
+        return refusals[0].model_copy(update={"name": "etcd", "evidence": why_not or refusals[0].evidence})
+    if why_not:
+        return Check.of("etcd", Verdict.REFUSE, why_not, SEE_PLAN)
+    joins = "which adds a new member by itself"
+    if state.joining.edits_flag:
+        flag = state.flag
+        joins = (
+            f"--initial-cluster-state in ConfigMap {flag.original}"
+            if is_in_config_map(flag)
+            else flag.original
         )
-        where = f"StatefulSet {stateful_set['metadata']['name']}, container {name}"
-        if (etcd := read_etcd(stateful_set, config_maps)) and not etcd.joining.edits_flag:
-            return f"{where}: {image}, which adds a new member by itself"
-        flag = find_flag_anywhere(template, name, config_maps, copy_name(self._tools.settings))
-        return f"{where}: {image}, {flag.original}"
+    elif etcd and etcd.provided_that:
+        joins += f", if {etcd.provided_that}"
+    where = f"StatefulSet {state.stateful_set_name}, container {state.container}"
+    return Check.of(
+        "etcd", Verdict.OK, f"{where}: {state.etcd_container.get('image', 'no image')}, {joins}", ""
+    )
+
+
+def _with_verdict(findings: Findings, verdict: Verdict) -> list[Check]:
+    return [check for check in findings.checks if check.verdict is verdict]
 
 
 def _version() -> str:

@@ -69,6 +69,8 @@ class HostedEtcd(Message):
     """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""
     why_not: str = ""
     """Why replace-etcd cannot replace a member of this etcd; empty if no obstacle was found."""
+    provided_that: str = ""
+    """What a replacement depends on that the manifest cannot show; empty if there is nothing of that kind."""
 
     @property
     def joins_by_itself(self) -> bool:

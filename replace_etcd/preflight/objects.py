@@ -8,7 +8,11 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, stateful_set_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
+from replace_etcd.kubernetes.shapes.certificate_volumes import (
+    certificate_volumes,
+    projected_secrets_of,
+    secrets_of,
+)
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
 from replace_etcd.kubernetes.shapes.flag_in_config_map import (
@@ -37,7 +41,7 @@ from replace_etcd.preflight.credentials.root_identity import check_client_secret
 from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.budget import check_budget
-from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace, warn_of_unknown_owners
 from replace_etcd.preflight.stateful_set.etcd_start import check_etcd_start
 from replace_etcd.preflight.stateful_set.field_managers import check_managers
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
@@ -53,27 +57,51 @@ async def check_admin_cluster(state: PreflightState) -> None:
 
 async def check_objects(state: PreflightState) -> None:
     """Find and check the StatefulSet, its etcd container, `--initial-cluster-state` and the PodDisruptionBudget."""
-    findings = state.findings
     stateful_set = await _find_stateful_set(state)
-    if stateful_set is None or refuse_if_others_replace(state, stateful_set):
+    if stateful_set is None:
         return
     state.stateful_set = stateful_set
+    _report_unknown_user_cluster(state)
+    await check_manifest(state)
+    if state.findings.may_go_on:
+        check_client_secret(state)
+        await check_budget(state)
+
+
+async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> None:
+    """Judge the StatefulSet as it is written. `discover`, `survey` and `doctor` run this too, so all commands agree.
+
+    The pods only matter as proof that an option which looks wrong does work: see `survey.hosted_etcds`.
+    """
+    findings, stateful_set = state.findings, state.stateful_set
+    if refuse_if_others_replace(state, stateful_set):
+        return
     if why := too_few(stateful_set["spec"]["replicas"]):
         await _refuse_too_few(state, why)
         return
-    if state.owner_not_read and is_of_runbook(stateful_set, state.tools.settings.stateful_set):
-        findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
-    pods = await state.tools.cluster.find(POD, state.namespace)  # later checks need all of them
-    state.pods = {pod["metadata"]["name"]: pod for pod in owned_pods(pods, stateful_set)}
+    if with_pods:
+        pods = await state.tools.cluster.find(POD, state.namespace)  # later checks need all of them
+        state.pods = {pod["metadata"]["name"]: pod for pod in owned_pods(pods, stateful_set)}
     evidence = f"{state.namespace}/{state.stateful_set_name}, {stateful_set['spec']['replicas']} replicas"
     findings.ok("StatefulSet", evidence)
     await _find_flag(state)
     if findings.may_go_on:
-        check_client_secret(state)
         check_managers(state)
+        warn_of_unknown_owners(state)
         await run_check(state, _copy_of_config_map)
         await check_etcd_start(state)
-        await check_budget(state)
+
+
+def _report_unknown_user_cluster(state: PreflightState) -> None:
+    """Report that the OnPremUserCluster was not found or not read, unless the etcd is of another product."""
+    settings, name = state.tools.settings, state.namespace
+    if not is_of_runbook(state.stateful_set, settings.stateful_set):
+        return
+    if state.owner_not_read:
+        state.findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
+    elif state.owner_is_missing:
+        owner = f"onpremuserclusters {name}{settings.management_namespace_suffix}/{name}"
+        state.findings.warn("user cluster", f"there is no {owner} that says whether this is kubeception")
 
 
 async def _refuse_too_few(state: PreflightState, why: str) -> None:
@@ -220,6 +248,7 @@ async def _read_config_maps(state: PreflightState, template: Object) -> None:
         specs,
         state.container,
         first_pod=f"{state.stateful_set_name}-0",
+        known=state.config_maps,
     )
     target = state.record.target if state.record else None
     if (
@@ -243,10 +272,12 @@ async def find_certificates(state: PreflightState) -> None:
         if found:
             state.certificate_volumes = found
             state.certificates_secret = next(iter(secrets_of(found)), "")
-            state.findings.ok("certificates Secret", ", ".join(secrets_of(found)) or "not in a Secret")
+            names = [*secrets_of(found), *projected_secrets_of(found)]
+            state.findings.ok("certificates Secret", ", ".join(names) or "not in a Secret")
             return
         if not state.etcdctl.cacert and not state.etcdctl.cert:
-            state.findings.ok("certificates Secret", "none, because etcd serves without TLS")
+            why = "signs its own certificate" if state.etcdctl.skips_verification else "serves without TLS"
+            state.findings.ok("certificates Secret", f"none, because etcd {why}")
             return
     volumes = state.pods[state.replica]["spec"].get("volumes") or []
     mounted = [v["secret"]["secretName"] for v in volumes if "secret" in v]
@@ -292,8 +323,7 @@ async def _kubeception(state: PreflightState) -> None:
         state.owner_not_read = str(error)
         return
     if owner is None:
-        evidence = f"there is no onpremuserclusters {namespace}/{state.namespace} that says whether this is kubeception"
-        state.findings.warn("user cluster", evidence)
+        state.owner_is_missing = True
         return
     v2 = owner["spec"].get("enableControlplaneV2") is True
     evidence = "Controlplane V2 is enabled" if v2 else "kubeception, Controlplane V2 is not enabled"

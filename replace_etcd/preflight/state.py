@@ -16,7 +16,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import MemberStatus, joins_as_learner
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.pod_template import container_index
@@ -131,6 +131,8 @@ class PreflightState:
     node_lease: str = ""
     owner_not_read: str = ""
     """The permission error from reading the vendor's user cluster object, which other products do not have."""
+    owner_is_missing: bool = False
+    """Whether the vendor's user cluster object does not exist."""
     asked_at: float = 0.0
     """When the members' status was last requested, by the monotonic clock."""
     asked_in_vain_at: float | None = None
@@ -157,14 +159,14 @@ class PreflightState:
     @property
     def etcd_container(self) -> Object:
         """The etcd container of the pod template, with the options from ConfigMaps merged in. Only for reading."""
-        template = as_started(self.stateful_set["spec"]["template"]["spec"], self.container, self.config_maps)
+        template = spec_as_started(self.stateful_set["spec"]["template"], self.container, self.config_maps)
         container: Object = template["containers"][container_index(template, self.container)]
         return container
 
     def as_started(self, pod: str) -> Object:
         """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
         found = self.pods[pod]
-        return {**found, "spec": as_started(found["spec"], self.container, self.config_maps, pod)}
+        return {**found, "spec": spec_as_started(found, self.container, self.config_maps, pod)}
 
     @property
     def cause(self) -> Cause | None:

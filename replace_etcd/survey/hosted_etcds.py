@@ -2,14 +2,18 @@
 
 import asyncio
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.shapes.config_maps import names_in, read_config_maps
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.discovery import HostedEtcd
-from replace_etcd.preflight.stateful_set.etcd_start import membership_scripts
+from replace_etcd.models.plan import Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.objects import check_manifest
+from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -35,23 +39,50 @@ async def find_etcds(
     Without `namespace`, the whole cluster is searched, or the namespaces in the settings if that is forbidden.
     """
     stateful_sets, not_seen = await _stateful_sets(tools, namespace)
-    found = [
-        (judged(await with_options(tools, etcd, one), one), one)
-        for one in stateful_sets
-        if (etcd := read_etcd(one))
-    ]
+    found = [(judged.etcd, one) for one in stateful_sets if (judged := await judge(tools, one))]
     return sorted(found, key=lambda each: (each[0].namespace, each[0].name)), not_seen
 
 
-async def with_options(tools: Toolbox, etcd: HostedEtcd, stateful_set: Object) -> HostedEtcd:
-    """Return the etcd's description including the options from its ConfigMaps, if it has any."""
-    spec = stateful_set["spec"]["template"]["spec"]
-    if not names_in(spec, etcd.container):
-        return etcd
+@dataclass(frozen=True)
+class Judgement:
+    """An etcd with the reason why no member can be replaced, and the preflight's state with its checks."""
+
+    etcd: HostedEtcd
+    state: PreflightState
+
+
+async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = False) -> Judgement | None:
+    """Judge a StatefulSet with the preflight's checks of the manifest; None if it does not run etcd.
+
+    A search of hundreds of StatefulSets cannot read all their pods. So the pods are read only to confirm a refusal, and
+    the checks are skipped if the description has a reason to refuse already, unless `with_remedy`.
+    """
+    if (etcd := read_etcd(stateful_set)) is None:
+        return None
     config_maps = await read_config_maps(
-        tools.cluster, etcd.namespace, [spec], etcd.container, first_pod=f"{etcd.name}-0"
+        tools.cluster,
+        etcd.namespace,
+        [stateful_set["spec"]["template"]["spec"]],
+        etcd.container,
+        first_pod=f"{etcd.name}-0",
     )
-    return read_etcd(stateful_set, config_maps) or etcd
+    etcd = (read_etcd(stateful_set, config_maps) if config_maps.found or config_maps.unread else None) or etcd
+    state = replace(manifest_state(tools, stateful_set), container=etcd.container, config_maps=config_maps)
+    if with_remedy or not etcd.why_not:
+        await check_manifest(state, with_pods=False)
+    if state.findings.refused and not etcd.why_not:
+        with suppress(Forbidden):  # the refusal stands: the preflight needs this permission, too
+            confirmed = replace(state, findings=Findings())
+            await check_manifest(confirmed)
+            state = confirmed
+    refusals = [check.evidence for check in state.findings.checks if check.verdict is Verdict.REFUSE]
+    return Judgement(etcd.model_copy(update={"why_not": etcd.why_not or "; ".join(refusals)}), state)
+
+
+def manifest_state(tools: Toolbox, stateful_set: Object) -> PreflightState:
+    """Return the state with which `check_manifest` starts, for a request with the default options."""
+    request = ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"])
+    return PreflightState(tools, request, Findings(), stateful_set)
 
 
 async def _stateful_sets(tools: Toolbox, namespace: str | None) -> tuple[list[Object], list[str]]:
@@ -98,14 +129,3 @@ def some_of(namespaces: Collection[str]) -> str:
     """Return the namespaces as a comma-separated text, abbreviated if there are many."""
     first, others = sorted(namespaces)[:NAMED], len(namespaces) - NAMED
     return ", ".join(first) + (f" and {others} more" if others > 0 else "")
-
-
-def judged(etcd: HostedEtcd, stateful_set: Object) -> HostedEtcd:
-    """Return the etcd with `why_not` set if a script in its pod changes members, which the preflight always refuses."""
-    return etcd.model_copy(update={"why_not": etcd.why_not or _changes_members(etcd, stateful_set)})
-
-
-def _changes_members(etcd: HostedEtcd, stateful_set: Object) -> str:
-    spec = stateful_set["spec"]["template"]["spec"]
-    scripts = membership_scripts(spec, etcd.joining)
-    return "; ".join(f"{what} runs `{change}`" for what, _, change in scripts)

@@ -19,13 +19,16 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, answer_of
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
 from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
-from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.discovery import HostedEtcd, JoinMethod
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.survey import Health, SurveyedEtcd, SurveyedMember
+from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.preflight.credentials.etcd_access import NO_ENV, ReachedBy, other_accesses
+from replace_etcd.preflight.credentials.access_search import NO_ENV, AccessSearch
+from replace_etcd.preflight.credentials.etcd_access import ReachedBy
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
 from replace_etcd.survey.conclusions import (
@@ -78,7 +81,8 @@ class EtcdSurvey:
         diagnosis = None
         if etcd.namespace not in self._pods.forbidden:
             members = [member_of(name, pods.get(name), self._nodes) for name in names]
-            if not etcd.why_not and (thoroughly or not all(member.is_healthy for member in members)):
+            is_ours = etcd.join_method is not JoinMethod.OPERATOR and not too_few(etcd.replicas)
+            if members and (thoroughly or (is_ours and not all(member.is_healthy for member in members))):
                 evidence = await self._evidence(etcd, stateful_set, members, thoroughly=thoroughly)
                 diagnosis = diagnose(evidence)
                 members = [
@@ -86,6 +90,8 @@ class EtcdSurvey:
                 ]
         other_revision = with_other_revision(stateful_set, pods)
         replacement, why = forecast_replacement(members, etcd.why_not, other_revision, diagnosis)
+        if replacement is Replacement.POSSIBLE and etcd.provided_that:
+            why = f"if {etcd.provided_that}"
         return SurveyedEtcd(
             namespace=etcd.namespace,
             name=etcd.name,
@@ -140,11 +146,10 @@ class EtcdSurvey:
         found = MemberEvidence(member.pod, etcd.container, pod.pod, node=node)
         if member.is_healthy or (node and not node.is_ready):
             return found
-        spec = stateful_set["spec"]["template"]["spec"]
         try:
             async with asyncio.timeout_at(self._deadline), self._at_once:
                 if can_be_asked(pod, self._nodes):
-                    container = spec["containers"][container_index(spec, etcd.container)]
+                    container = await self._container(etcd, stateful_set["spec"]["template"])
                     found = replace(found, answer=await self._answer(etcd.namespace, container, member.pod))
                 if self._tools is not None and not (found.status and found.status.is_healthy_voter):
                     return await collect_member(self._tools.cluster, etcd.namespace, found)
@@ -153,6 +158,21 @@ class EtcdSurvey:
         except (ClusterError, Unreachable) as error:
             return replace(found, logs=Logs(unread=str(error)))
         return replace(found, logs=Logs(unread="the survey's time limit expired before the log was read"))
+
+    async def _container(self, etcd: HostedEtcd, template: Object) -> Object:
+        """Return the etcd container with the options from its ConfigMaps, which may hold its URLs and TLS files."""
+        config_maps = ConfigMaps()
+        if self._tools is not None:
+            config_maps = await read_config_maps(
+                self._tools.cluster,
+                etcd.namespace,
+                [template["spec"]],
+                etcd.container,
+                first_pod=f"{etcd.name}-0",
+            )
+        spec = spec_as_started(template, etcd.container, config_maps)
+        container: Object = spec["containers"][container_index(spec, etcd.container)]
+        return container
 
     async def _answer(self, namespace: str, container: Object, pod: str) -> CommandOutcome[MemberStatus]:
         """Query a member's status with the most likely etcdctl options; if those fail, try all other candidates."""
@@ -165,7 +185,10 @@ class EtcdSurvey:
         answer = await by(first)
         if answer.kind is not OutcomeKind.FAILED and NO_ENV not in answer.words:
             return answer
-        others = other_accesses(container, self._settings, namespace, answer.words)
-        answers = await gather(*(by(access) for access in others))
+        search = AccessSearch(container, self._settings, namespace, [answer.words])
+        answers: list[CommandOutcome[MemberStatus]] = []
+        while not any(each.value for each in answers) and (others := search.untried()):
+            answers += await gather(*(by(access) for access in others))
+            search.failed_with(each.words for each in answers)
         of_member = (OutcomeKind.OK, OutcomeKind.NOT_REACHABLE)
         return next((each for kind in of_member for each in answers if each.kind is kind), answer)

@@ -11,6 +11,7 @@ from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.models.etcd_diagnosis import Cure
@@ -60,6 +61,13 @@ async def examine_once(tools: Toolbox, stateful_set: Object) -> Evidence:
         stateful_set=stateful_set,
         pods={pod["metadata"]["name"]: pod for pod in await pods_of(tools, stateful_set)},
         container=container_name(stateful_set, tools.settings.container),
+    )
+    state.config_maps = await read_config_maps(
+        tools.cluster,
+        state.namespace,
+        [stateful_set["spec"]["template"]["spec"]],
+        state.container,
+        first_pod=f"{state.stateful_set_name}-0",
     )
     state.etcdctl, *_ = accesses(state.etcd_container, tools.settings, state.namespace)
     async with asyncio.timeout(ALL_ANSWERS_SECONDS):

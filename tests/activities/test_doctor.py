@@ -17,7 +17,7 @@ from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import worker
-from tests.support.stateful_sets import BITNAMI
+from tests.support.stateful_sets import KUBECEPTION
 
 __all__ = ["worker"]
 
@@ -32,6 +32,22 @@ async def diagnosed(
     return {check.name: check for check in seen.checks}
 
 
+@pytest.fixture
+async def supported(harness: ActivityHarness, scratch: ScratchNamespace) -> None:
+    """Put a StatefulSet whose members can be replaced in the place of the harness's, which has one pod and no data."""
+    await harness.cluster.delete(
+        STATEFUL_SET, "kube-etcd", scratch.namespace, uid=harness.target.stateful_set_uid
+    )
+    await harness.cluster.wait_for(
+        STATEFUL_SET, "kube-etcd", scratch.namespace, lambda found: not found, seconds=60
+    )
+    made = copy.deepcopy(KUBECEPTION)
+    made["metadata"]["namespace"] = scratch.namespace
+    made["spec"]["template"]["spec"]["containers"][0]["name"] = "kube-etcd"
+    await harness.cluster.create(STATEFUL_SET, made, scratch.namespace)
+
+
+@pytest.mark.usefixtures("supported")
 async def test_a_worker_that_may_everything(
     harness: ActivityHarness, scratch: ScratchNamespace, tmp_path: Path
 ) -> None:
@@ -76,6 +92,7 @@ async def test_a_janitor_that_may_not_find_the_records_is_named(
     assert "permissions, janitor" not in seen
 
 
+@pytest.mark.usefixtures("supported")
 @pytest.mark.parametrize("setting", ["stateful_set", "container"])
 async def test_the_only_etcd_is_found_under_other_names(
     harness: ActivityHarness, scratch: ScratchNamespace, setting: str
@@ -83,23 +100,6 @@ async def test_the_only_etcd_is_found_under_other_names(
     seen = await diagnosed(harness, harness.cluster, scratch.namespace, **{setting: "other"})
     assert seen["etcd"].verdict is Verdict.OK
     assert seen["etcd"].evidence.startswith("StatefulSet kube-etcd, container kube-etcd: etcd, ")
-
-
-async def test_an_image_that_adds_its_member_needs_no_flag(
-    harness: ActivityHarness, scratch: ScratchNamespace
-) -> None:
-    made = copy.deepcopy(BITNAMI)
-    made["metadata"]["namespace"] = "default"
-    made["spec"]["replicas"] = 0
-    created = await harness.cluster.create(STATEFUL_SET, made, "default")
-    try:
-        seen = await diagnosed(harness, harness.cluster, "default")
-    finally:
-        await harness.cluster.delete(
-            STATEFUL_SET, made["metadata"]["name"], "default", uid=created["metadata"]["uid"]
-        )
-    assert seen["etcd"].verdict is Verdict.OK
-    assert "adds a new member by itself" in seen["etcd"].evidence
 
 
 async def test_a_namespace_without_etcd_is_named(harness: ActivityHarness, scratch: ScratchNamespace) -> None:

@@ -43,3 +43,11 @@ def certificate_volumes(
 def secrets_of(volumes: list[Object]) -> list[str]:
     """Return the names of the Secrets among these volumes."""
     return [volume["source"]["secret"]["secretName"] for volume in volumes if "secret" in volume["source"]]
+
+
+def projected_secrets_of(volumes: list[Object]) -> list[str]:
+    """Return the names of the Secrets that the projected volumes among these volumes combine."""
+    sources = [
+        each for volume in volumes for each in volume["source"].get("projected", {}).get("sources", [])
+    ]
+    return [source["secret"]["name"] for source in sources if "secret" in source]

@@ -8,7 +8,7 @@ spec with all of these options in `env`. That copy is only for reading: its indi
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import yaml
@@ -22,6 +22,8 @@ CONFIG_FILE = "config-file"
 ORIGIN = "origin"
 _OPTIONS = re.compile(r"(?<!\S)--?[a-z][\w-]*(?:=\S*|\s+(?!-)\S+)?")
 _SECURITY = {"client-transport-security": "", "peer-transport-security": "peer-"}
+_OF_METADATA = re.compile(r"metadata\.(annotations|labels)\['(.+)'\]")
+_POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 _NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
 
 
@@ -73,10 +75,16 @@ class ConfigMaps:
 
 
 async def read_config_maps(
-    cluster: AdminCluster, namespace: str, specs: Iterable[Object], container: str, *, first_pod: str
+    cluster: AdminCluster,
+    namespace: str,
+    specs: Iterable[Object],
+    container: str,
+    *,
+    first_pod: str,
+    known: ConfigMaps | None = None,
 ) -> ConfigMaps:
-    """Read the ConfigMaps that the container names in the specs of a template and its pods."""
-    config_maps = ConfigMaps(first_pod=first_pod)
+    """Read the ConfigMaps that the container names in the specs of a template and its pods, except the `known` ones."""
+    config_maps = replace(known or ConfigMaps(), first_pod=first_pod)
     for spec in specs:
         if not any(each["name"] == container for each in spec["containers"]):
             continue
@@ -105,6 +113,25 @@ def as_started(spec: Object, name: str, config_maps: ConfigMaps, pod: str = "") 
     if path := option(container, CONFIG_FILE):
         container = _with_config_file(spec, container, path, config_maps, pod)
     return {**spec, "containers": [*spec["containers"][:index], container, *spec["containers"][index + 1 :]]}
+
+
+def spec_as_started(owner: Object, name: str, config_maps: ConfigMaps, pod: str = "") -> Object:
+    """Like `as_started`, for a whole template or pod: variables from its labels and annotations are resolved too."""
+    metadata, spec = owner.get("metadata") or {}, owner["spec"]
+    containers = [
+        {**each, "env": [_from_metadata(entry, metadata) for entry in each.get("env") or []]}
+        for each in spec["containers"]
+    ]
+    return as_started({**spec, "containers": containers}, name, config_maps, pod)
+
+
+def _from_metadata(entry: Object, metadata: Object) -> Object:
+    path = ((entry.get("valueFrom") or {}).get("fieldRef") or {}).get("fieldPath", "")
+    found = _OF_METADATA.fullmatch(path)
+    if found and found[2] == _POD_NAME_LABEL:
+        return {**entry, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
+    value = (metadata.get(found[1]) or {}).get(found[2]) if found else None
+    return entry if value is None else {"name": entry["name"], "value": value}
 
 
 def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> Object:

@@ -9,13 +9,14 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     KUBECEPTION,
     KnownShape,
     data_directory,
+    expects_entrypoint,
     recognise,
     why_not_adding,
 )
@@ -33,6 +34,7 @@ from replace_etcd.models.discovery import POD, Certificates, DataDirectory, Host
 ONLY_ETCD_HAS = ("initial-cluster-state", "initial-advertise-peer-urls", "listen-peer-urls")
 NAMES = ("etcd", "kube-etcd")
 FEWEST = 3
+HAS_SCRIPTS = "the image has the start scripts that add a member, which only `plan` reads"
 _FLAG = re.compile(r"(?:^|\s)--?(?:name|data-dir|cert-file|(?:initial|listen|advertise)-[a-z-]+)(?=[=\s]|$)")
 
 
@@ -70,10 +72,19 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         join_method=shape.join_method,
         own_way=shape.own_way,
         is_reconciled=shape.is_reconciled,
+        provided_that=HAS_SCRIPTS if _relies_on_scripts(stateful_set, container, shape) else "",
         why_not=_why_managed_by_others(shape)
         or too_few(replicas)
         or _why_flag_is_missing(as_written, in_template["name"], shape, config_maps)
         or no_data,
+    )
+
+
+def _relies_on_scripts(stateful_set: Object, container: Object, shape: KnownShape) -> bool:
+    """Whether only the image could add the member, because the template has no flag for replace-etcd to edit."""
+    has_flag = option(container, "initial-cluster-state")
+    return (
+        shape.join_method is JoinMethod.IMAGE and expects_entrypoint(stateful_set, container) and not has_flag
     )
 
 
@@ -92,7 +103,7 @@ def _without_adding(shape: KnownShape) -> KnownShape:
 
 def _as_started(stateful_set: Object, container: str, config_maps: ConfigMaps) -> Object:
     spec, template = stateful_set["spec"], stateful_set["spec"]["template"]
-    started = as_started(template["spec"], container, config_maps)
+    started = spec_as_started(template, container, config_maps)
     return {**stateful_set, "spec": {**spec, "template": {**template, "spec": started}}}
 
 

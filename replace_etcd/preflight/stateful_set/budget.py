@@ -6,7 +6,7 @@ If a controller reverts every change of the PDB, the PDB is not edited, and must
 from replace_etcd.cluster import PDB, POD, Object
 from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.edits.disruption_budget import controller_of, usual_budget_name
+from replace_etcd.kubernetes.edits.disruption_budget import controller_of, limit_of, usual_budget_name
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.target import ReplacementTarget
@@ -62,7 +62,7 @@ def _keeps_quorum(budget: Object | None, voters: int) -> bool:
 
 def _check_reconciled_budget(state: PreflightState) -> None:
     """Refuse a PDB that cannot be edited and does not protect the quorum, unless the member is already removed."""
-    limit = _limit(state.pdb) if state.pdb else "there is none"
+    limit = limit_of(state.pdb) if state.pdb else "there is none"
     evidence = f"{state.pdb_name}: {limit}; its controller would undo a change, so it stays"
     is_removed = state.record is not None and state.record.furthest in PAST_THE_REMOVAL
     if is_removed or _keeps_quorum(state.pdb, state.voters):
@@ -99,19 +99,15 @@ def _labels(pod: Object) -> dict[str, str]:
 def _report_editable_budget(state: PreflightState) -> None:
     budget = state.pdb_name
     if state.pdb is None:
-        evidence = f"there is no {budget}; a temporary PDB protects the survivors during the replacement"
-        if (
-            state.stateful_set_name == state.tools.settings.stateful_set
-        ):  # the runbook's etcd normally has a PDB
-            state.findings.warn(NAME, evidence)
+        temporary = "a temporary PDB protects the survivors during the replacement"
+        # The runbook's etcd normally has a PDB.
+        if state.stateful_set_name == state.tools.settings.stateful_set:
+            state.findings.warn(NAME, f"there is no {budget}; {temporary}")
         else:
-            state.findings.ok(NAME, evidence)
+            state.findings.ok(NAME, f"{state.stateful_set_name} has no PDB of its own; {temporary}")
     elif controller := controller_of(state.pdb):
-        evidence = f"{budget}: {_limit(state.pdb)}; {controller} manages it, and may restore it during the replacement"
+        evidence = f"{budget}: {limit_of(state.pdb)}; {controller} manages it,"
+        evidence += " and may restore it during the replacement"
         state.findings.warn(NAME, evidence, "pod_disruption_budget: keep does not change it")
     else:
-        state.findings.ok(NAME, f"{budget}: {_limit(state.pdb)}")
-
-
-def _limit(pdb: Object) -> str:
-    return ", ".join(f"{key}: {value}" for key, value in pdb["spec"].items() if key != "selector")
+        state.findings.ok(NAME, f"{budget}: {limit_of(state.pdb)}")

@@ -4,12 +4,14 @@ Two parties must never change the membership at the same time. This check select
 (`replace_etcd.models.variants`).
 """
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import USER_CLUSTER, Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "who replaces members"
+OWNER = "owner of the StatefulSet"
 ADDS = "replace-etcd, which also adds the new one"
 
 
@@ -39,3 +41,23 @@ def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> boo
     evidence = f"{etcd.recognised_as} manages {found}"
     state.findings.refuse(NAME, evidence, f"its own way: {etcd.own_way}", fatal=True)
     return True
+
+
+def warn_of_unknown_owners(state: PreflightState) -> None:
+    """Warn of an owner whose controller is not known: it may revert the edits, or change the membership itself.
+
+    Operators do not always mark their reference as the controller, so every custom resource counts.
+    """
+    known = recognise(state.stateful_set, state.etcd_container)[0].owner
+    owners = [
+        f"{owner['kind']} {owner['name']} ({owner['apiVersion']})"
+        for owner in state.stateful_set["metadata"].get("ownerReferences") or []
+        if (group := owner["apiVersion"].rpartition("/")[0]) or owner.get("controller")
+        if not (known and group == known) and group != USER_CLUSTER.group
+    ]
+    if owners:
+        evidence = (
+            f"{', '.join(owners)} owns {state.stateful_set_name}; it is not known whether its controller reverts"
+            " edits of the StatefulSet, restarts pods, or changes etcd's members"
+        )
+        state.findings.warn(OWNER, evidence, "pause that controller until the replacement has ended")

@@ -52,9 +52,9 @@ def _listed(applying: list[FieldOwner]) -> str:
 
 def _recent(state: PreflightState, others: list[FieldOwner]) -> list[str]:
     """Return the field managers that edited the fields within the last minute, other than by creating the object."""
-    made = datetime.fromisoformat(state.stateful_set["metadata"]["creationTimestamp"])
+    made = state.stateful_set["metadata"].get("creationTimestamp", "")
     return [
         f"{owner.manager} at {owner.time:%H:%M:%S}"
         for owner in others
-        if owner.time and owner.time > made and datetime.now(UTC) - owner.time < SOON
+        if owner.time and owner.time > datetime.fromisoformat(made) and datetime.now(UTC) - owner.time < SOON
     ]

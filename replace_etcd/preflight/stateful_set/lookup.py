@@ -4,12 +4,11 @@ In order of preference: the StatefulSet that the request names, directly or thro
 settings; the only StatefulSet in the namespace that runs etcd.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
-from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.toolbox import Toolbox
 
 CHECK_NAMESPACE = "check that user_cluster is the namespace of the user cluster in the admin cluster"
@@ -23,6 +22,8 @@ class FoundEtcd:
     stateful_set: Object | None
     why_not: str = ""
     way_out: str = CHECK_NAMESPACE
+    several: list[Object] = field(default_factory=list)
+    """The etcd StatefulSets of the namespace, if there are several and the request names none."""
 
 
 async def find_stateful_set(
@@ -41,7 +42,18 @@ async def find_stateful_set(
     etcds = [(etcd, one) for one in listed if (etcd := read_etcd(one))]
     if len(etcds) == 1 and named is None:
         return FoundEtcd(etcds[0][1])
-    return _not_found(namespace, name, [etcd for etcd, _ in etcds])
+    names = ", ".join(
+        f"{one.name} ({one.recognised_as})" if one.recognised_as else one.name for one, _ in etcds
+    )
+    if etcds and named is None:
+        evidence = f"etcd runs in several StatefulSets of {namespace}: {names}"
+        return FoundEtcd(None, evidence, NAME_ONE, [one for _, one in etcds])
+    evidence = f"there is no StatefulSet {namespace}/{name}"
+    return (
+        FoundEtcd(None, f"{evidence}, but etcd runs in {names}", NAME_ONE)
+        if etcds
+        else FoundEtcd(None, evidence)
+    )
 
 
 async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> Object | None:
@@ -54,11 +66,3 @@ async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> Object | 
     except Forbidden:
         return None
     return found if found and read_etcd(found) else None
-
-
-def _not_found(namespace: str, name: str, etcds: list[HostedEtcd]) -> FoundEtcd:
-    evidence = f"there is no StatefulSet {namespace}/{name}"
-    if not etcds:
-        return FoundEtcd(None, evidence)
-    names = [f"{one.name} ({one.recognised_as})" if one.recognised_as else one.name for one in etcds]
-    return FoundEtcd(None, f"{evidence}, but etcd runs in {', '.join(names)}", NAME_ONE)

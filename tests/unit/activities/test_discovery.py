@@ -13,10 +13,8 @@ from activities import discovery
 from activities.discovery import DiscoveryActivities
 from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.settings import Settings
-from replace_etcd.survey.hosted_etcds import judged
 from tests.support import stateful_sets
 
 ALL = [stateful_sets.KUBECEPTION, stateful_sets.KAMAJI]
@@ -85,21 +83,3 @@ async def test_list_is_truncated_to_fit_a_temporal_result(monkeypatch: pytest.Mo
     found = await discovered(may_list=(None,))
     assert len(found.etcds) == 1
     assert found.not_seen == ["1 more are not listed: name a namespace with --user-cluster"]
-
-
-@pytest.mark.parametrize(
-    ("made", "why_not"),
-    [
-        (stateful_sets.KUBECEPTION, ""),
-        (
-            stateful_sets.stateful_set(args=["etcdctl member add $POD"]),
-            "container etcd runs `member add`",
-        ),
-        (stateful_sets.KAMAJI, ""),
-        (stateful_sets.stateful_set("db"), ""),
-    ],
-)
-def test_unsupported_etcd_is_listed_with_the_reason(made: Object, why_not: str) -> None:
-    etcd = read_etcd(made)
-    assert etcd is not None
-    assert judged(etcd, made).why_not == why_not

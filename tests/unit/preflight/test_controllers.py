@@ -180,7 +180,7 @@ async def test_refusal_for_a_missing_stateful_set_lists_the_existing_ones(may_li
 
 async def test_request_must_name_the_stateful_set_if_there_are_several() -> None:
     check = await refusal(stateful_sets.KAMAJI, stateful_sets.stateful_set("db"))
-    assert check.evidence.endswith("but etcd runs in kamaji-etcd (Kamaji), db")
+    assert check.evidence == "etcd runs in several StatefulSets of tenant: kamaji-etcd (Kamaji), db"
     assert "--stateful-set" in check.way_out
 
 

@@ -1,0 +1,17 @@
+"""Formats a part of a Kubernetes object for a message, in place of Python's notation of a dictionary."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+
+def in_words(fields: Mapping[str, Any], *, without: str = "") -> str:
+    """Return `type: RollingUpdate, rollingUpdate.partition: 0`; the field `without` is left out."""
+    return ", ".join(_fields({key: value for key, value in fields.items() if key != without}, ""))
+
+
+def _fields(fields: Mapping[str, Any], prefix: str) -> Iterator[str]:
+    for key, value in fields.items():
+        if isinstance(value, Mapping):
+            yield from _fields(value, f"{prefix}{key}.")
+        else:
+            yield f"{prefix}{key}: {value}"

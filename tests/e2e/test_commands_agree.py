@@ -1,0 +1,53 @@
+"""With a failed member of each product, `discover`, `survey`, `doctor` and `plan` agree, and name only that product."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from lab.fixture import facts_of
+from lab.options import LabOptions
+from tests.support.product import NAMESPACE, ProductHarness, product_in_lab
+
+pytestmark = pytest.mark.needs("time")
+# The record has one name for every product, because the janitor and the worker's role find it by that name.
+FOREIGN = re.compile(
+    r".*(?:gke|kube-etcd(?!-replacement)|on-?prem|kubeception|vendor|etcd\.local\.config|\{'|\['|all 1 ).*",
+    re.I,
+)
+
+
+async def outputs(product: ProductHarness) -> dict[str, tuple[int | None, str]]:
+    found = {}
+    for command in ("discover", "survey", "doctor", "plan"):
+        code, output, errors = await product.run_cli(command, "--user-cluster", NAMESPACE, COLUMNS="1000")
+        assert FOREIGN.findall(output + errors) == []
+        found[command] = code, output
+    return found
+
+
+@pytest.mark.parametrize(
+    "shape", ["vcluster", "kamaji", "kcp", "karmada", "bitnami", "k0smotron", "kubermatic"]
+)
+async def test_commands_agree(tmp_path_factory: pytest.TempPathFactory, shape: str) -> None:
+    options = LabOptions.model_validate({"shape": shape})
+    facts, directory = facts_of(options), Path(tmp_path_factory.mktemp("agree"))
+    async with product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory)) as product:
+        await product.destroy(facts.replicas(3)[1], "hang" if shape == "bitnami" else "corrupt-wal")
+        found = await outputs(product)
+        assert [code for code, _ in found.values()] == [0] * 4, found
+        assert "  yes" in found["discover"][1]
+        assert "  possible" in found["survey"][1]
+
+        result = await product.result(await product.start())
+        assert result.outcome == "replaced", result.reason
+        assert FOREIGN.findall(result.model_dump_json(indent=1)) == []
+
+        assert result.plan is not None
+        steps = "\n".join(result.plan.actions)
+        assert re.search(r"take a snapshot.*\nremove member", steps)
+        assert set(re.findall(r"StatefulSet (\S+):", steps)) <= {f"{NAMESPACE}/{facts.stateful_set}"}
+        budgets = {
+            each["metadata"]["name"] for each in await product.kube.list("poddisruptionbudgets", NAMESPACE)
+        }
+        assert set(re.findall(rf"PodDisruptionBudget (?:{NAMESPACE}/)?(?!with)([\w-]+)", steps)) == budgets

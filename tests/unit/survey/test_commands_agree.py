@@ -1,0 +1,263 @@
+"""`discover`, `survey`, `doctor` and `plan` have one judgement of a StatefulSet, and name only its own product.
+
+Of `plan`, the checks of the objects run here. tests/e2e/test_commands_agree.py runs the whole commands.
+"""
+
+import copy
+import re
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities.discovery import DiscoveryActivities
+from activities.doctor import DoctorActivities
+from activities.etcd_health import SurveyActivities
+from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, CommandResult, Kind, Object
+from replace_etcd.kubernetes.shapes.known_shapes import SHAPES
+from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
+from replace_etcd.models.doctor import DoctorRequest
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
+from replace_etcd.preflight.objects import check_admin_cluster, check_objects
+from replace_etcd.preflight.state import Findings, PreflightState
+from tests.support import stateful_sets as sets
+from tests.support.scripted_etcd import NAMES, ScriptedEtcd
+
+OF_GKE = re.compile(r"gke|kube-etcd|on-?prem|kubeception|vendor|etcd\.local\.config", re.IGNORECASE)
+OPTIONS = {
+    "ETCD_DATA_DIR": "/data/etcd",
+    "ETCD_INITIAL_CLUSTER_STATE": "new",
+    "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
+}
+QUOTED = " ".join(f'"{word}"' for word in ("etcd", "--data-dir=/data", "--initial-cluster-state=new"))
+ACCEPTED = {
+    "kubeception": sets.KUBECEPTION,
+    "Kamaji": sets.KAMAJI,
+    "vcluster": sets.labelled(sets.stateful_set("a-etcd"), app="vcluster-etcd"),
+    "kcp": sets.labelled(sets.stateful_set("kcp-etcd"), **{"app.kubernetes.io/name": "kcp"}),
+    "Karmada": sets.stateful_set("etcd", env=[sets.POD_NAME, {"name": "KARMADA_ETCD_NAME", "value": "a"}]),
+    "bitnami": sets.BITNAMI,
+    "k0smotron": sets.K0SMOTRON,
+    "Kubermatic": sets.KUBERMATIC,
+    "unknown": sets.stateful_set("db"),
+    "options in a ConfigMap": sets.stateful_set(
+        "db", command=None, envFrom=[{"configMapRef": {"name": "options"}}]
+    ),
+    "quoted flags": sets.stateful_set("db", command=["sh", "-c", QUOTED]),
+}
+OF_OPERATORS = {
+    "HyperShift": sets.HYPERSHIFT,
+    "etcd-druid": sets.ETCD_DRUID,
+    "Cozystack": sets.COZYSTACK,
+    "etcd-io/etcd-operator": sets.stateful_set("db", owner="operator.etcd.io EtcdCluster"),
+}
+
+
+def container_of(made: Object) -> Object:
+    container: Object = made["spec"]["template"]["spec"]["containers"][0]
+    return container
+
+
+def with_variable(name: str, value: str) -> Callable[[Object], None]:
+    return lambda made: container_of(made)["env"].append({"name": name, "value": value})
+
+
+def applied_by_a_controller(made: Object) -> None:
+    fields: Object = {"f:spec": {"f:updateStrategy": {"f:type": {}}}}
+    made["metadata"]["managedFields"] = [{"manager": "an-operator", "operation": "Apply", "fieldsV1": fields}]
+
+
+FOR_ALL: dict[str, Callable[[Object], None]] = {
+    "no majority is left": lambda made: made["spec"].update(replicas=2),
+    "a cluster of its own": with_variable("ETCD_FORCE_NEW_CLUSTER", "true"),
+    "runs `member remove`": lambda made: made["spec"]["template"]["spec"]["containers"].append(
+        {"name": "sidecar", "command": ["sh", "-c", "etcdctl member remove 1"]}
+    ),
+}
+FOR_FLAGS: dict[str, Callable[[Object], None]] = {
+    "does not start with both": with_variable("ETCD_DATA_DIR", "/data"),
+    "neither in args or command": lambda made: container_of(made).update(
+        command=["etcd", "--data-dir=/data"]
+    ),
+    "an-operator applies": applied_by_a_controller,
+    "has it in args/0": lambda made: container_of(made).update(args=['"--force-new-cluster"']),
+}
+
+
+class AdminCluster(ScriptedEtcd):
+    """An admin cluster with these StatefulSets. The second member of each hangs, and the worker may do everything."""
+
+    def __init__(self, *stateful_sets: Object) -> None:
+        super().__init__()
+        self.commands: list[list[str]] = []
+        self.objects[CONFIG_MAP.plural, "options"] = {"metadata": {"name": "options"}, "data": OPTIONS}
+        for made in copy.deepcopy(stateful_sets):
+            name = made["metadata"]["name"]
+            made["metadata"] |= {"uid": name, "creationTimestamp": "2026-07-01T12:00:00+00:00"}
+            self.objects[STATEFUL_SET.plural, name] = made
+            for number in range(made["spec"]["replicas"]):
+                ready = {"type": "Ready", "status": str(number != 1)}
+                running = {"name": "etcd", "state": {"running": {}}}
+                metadata = {"name": f"{name}-{number}", "namespace": "tenant", "uid": f"{name}-{number}"}
+                self.objects[POD.plural, metadata["name"]] = {
+                    "metadata": metadata | {"ownerReferences": [{"uid": name}]},
+                    # The pods are older than any fault of the template.
+                    "spec": {"nodeName": "node", "containers": [{"name": "etcd"}]},
+                    "status": {"conditions": [ready], "containerStatuses": [running]},
+                }
+
+    async def execute(
+        self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
+    ) -> CommandResult:
+        self.commands.append(command)
+        return await super().execute(namespace, NAMES[int(pod[-1])], container, command, seconds=seconds)
+
+    async def find(self, kind: Kind, namespace: str | None = None, **selectors: str) -> list[Object]:
+        name = (selectors.get("fields") or "").partition("metadata.name=")[2]
+        return [each for each in await super().find(kind) if name in ("", each["metadata"]["name"])]
+
+    async def pages(self, kind: Kind, *_: Any, **__: Any) -> AsyncIterator[list[Object]]:
+        yield await self.find(kind)
+
+    async def version(self) -> str:
+        return "v1.34.0"
+
+    async def rules(self, _: str) -> list[Object]:
+        return []
+
+    async def permitted(self, *_: Any, **__: Any) -> bool:
+        return True
+
+    async def doctor(self, user_cluster: str | None = "tenant") -> list[Check]:
+        request = DoctorRequest(user_cluster=user_cluster)
+        return list(
+            (await ActivityEnvironment().run(DoctorActivities(self.tools()).diagnose, request)).checks
+        )
+
+
+@dataclass
+class Answers:
+    discover: HostedEtcd
+    surveys: list[SurveyedEtcd]
+    doctor: list[Check]
+    plan: list[Check]
+
+
+async def answers_of(cluster: AdminCluster) -> Answers:
+    tools, run = cluster.tools(), ActivityEnvironment().run
+    (etcd,) = (await run(DiscoveryActivities(tools).discover_etcd, DiscoveryRequest())).etcds
+    surveys = [
+        (await run(SurveyActivities(tools).survey_etcd, SurveyRequest(user_cluster=where))).etcds[0]
+        for where in (None, "tenant")
+    ]
+    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings())
+    await check_admin_cluster(state)
+    await check_objects(state)
+    return Answers(etcd, surveys, await cluster.doctor(), state.findings.checks)
+
+
+def evidence(checks: list[Check], verdict: Verdict) -> str:
+    return "; ".join(check.evidence for check in checks if check.verdict is verdict)
+
+
+async def test_every_known_product_is_among_the_cases() -> None:
+    found = [await answers_of(AdminCluster(made)) for made in (ACCEPTED | OF_OPERATORS).values()]
+    assert {each.discover.recognised_as for each in found} == {"", *(shape.name for shape in SHAPES)}
+
+
+@pytest.mark.parametrize("product", ACCEPTED)
+async def test_all_commands_accept(product: str) -> None:
+    found = await answers_of(AdminCluster(ACCEPTED[product]))
+    assert found.discover.why_not == ""
+    assert [each.replacement for each in found.surveys] == [Replacement.POSSIBLE] * 2
+    # This fake has no PDB, which matters only if none can be created. `discover` and `survey` read no PDBs.
+    expected = ["PodDisruptionBudget"] * found.discover.is_reconciled
+    for checks in (found.doctor, found.plan):
+        assert [check.name for check in checks if check.verdict is Verdict.REFUSE] == expected
+    assert bool(OF_GKE.search(repr(found))) is (product == "kubeception"), OF_GKE.findall(repr(found))
+
+
+@pytest.mark.parametrize(
+    ("product", "reason"),
+    [
+        *((product, reason) for product in ACCEPTED for reason in FOR_ALL),
+        *((product, reason) for product in ("kubeception", "Kamaji", "quoted flags") for reason in FOR_FLAGS),
+        *((product, product) for product in OF_OPERATORS),
+    ],
+)
+async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str) -> None:
+    made = copy.deepcopy((ACCEPTED | OF_OPERATORS)[product])
+    (FOR_ALL | FOR_FLAGS).get(reason, lambda _: None)(made)
+    found = await answers_of(AdminCluster(made))
+    assert reason in found.discover.why_not
+    assert reason in evidence(found.doctor, Verdict.REFUSE)
+    assert reason in evidence(found.plan, Verdict.REFUSE)
+    for survey in found.surveys:
+        has_quorum = made["spec"]["replicas"] > 2
+        assert (survey.replacement, reason in survey.why) == (
+            (Replacement.REFUSED, True) if has_quorum else (Replacement.RESTORE, False)
+        )
+    assert product == "kubeception" or not OF_GKE.findall(repr(found))
+
+
+async def test_a_running_pod_proves_that_a_script_unsets_the_second_option() -> None:
+    made = copy.deepcopy(sets.KAMAJI)
+    with_variable("ETCD_DATA_DIR", "/data")(made)
+    cluster = AdminCluster(made)
+    cluster.objects[POD.plural, "kamaji-etcd-0"]["spec"]["containers"] = [container_of(made)]
+    found = await answers_of(cluster)
+    assert (found.discover.why_not, evidence(found.doctor + found.plan, Verdict.REFUSE)) == ("", "")
+
+
+async def test_all_commands_take_the_endpoint_from_the_config_map() -> None:
+    cluster = AdminCluster(ACCEPTED["options in a ConfigMap"])
+    await answers_of(cluster)
+    endpoints = {word for command in cluster.commands for word in command if word.startswith("--endpoints")}
+    assert endpoints == {"--endpoints=http://127.0.0.1:2379"}
+
+
+async def test_without_a_state_flag_all_commands_say_what_only_the_plan_can_check() -> None:
+    found = await answers_of(AdminCluster(sets.BITNAMI))
+    for text in (found.discover.provided_that, found.surveys[0].why, evidence(found.doctor, Verdict.OK)):
+        assert "the image has the start scripts" in text
+
+
+@pytest.mark.parametrize(
+    ("version", "is_controller", "warns"),
+    [
+        ("example.com/v1", True, True),
+        ("example.com/v1", False, True),
+        ("v1", True, True),
+        ("v1", False, False),
+    ],
+)
+async def test_an_unknown_owner_is_a_warning(version: str, is_controller: bool, warns: bool) -> None:
+    made = sets.stateful_set("db", owner="example.com Database")
+    made["metadata"]["ownerReferences"][0] |= {"apiVersion": version, "controller": is_controller}
+    found = await answers_of(AdminCluster(made))
+    assert found.discover.why_not == ""
+    for checks in (found.doctor, found.plan):
+        assert (f"Database tenant ({version}) owns db" in evidence(checks, Verdict.WARN)) is warns
+
+
+async def test_the_owner_of_a_supported_product_is_no_warning() -> None:
+    made = copy.deepcopy(sets.K0SMOTRON)
+    made["metadata"]["ownerReferences"] = [{"apiVersion": "k0smotron.io/v1", "kind": "Cluster", "name": "a"}]
+    assert "owns" not in evidence((await answers_of(AdminCluster(made))).plan, Verdict.WARN)
+
+
+async def test_doctor_judges_each_etcd_of_a_namespace() -> None:
+    checks = {check.name: check for check in await AdminCluster(sets.KAMAJI, sets.COZYSTACK).doctor()}
+    assert checks["etcd, kamaji-etcd"].verdict is Verdict.OK
+    assert checks["etcd, etcd"].verdict is Verdict.REFUSE
+
+
+@pytest.mark.parametrize("product", ["kubeception", "Kamaji"])
+async def test_doctor_without_a_namespace_names_the_vendor_only_if_its_etcd_exists(product: str) -> None:
+    checks = await AdminCluster(ACCEPTED[product]).doctor(None)
+    assert bool(OF_GKE.search(repr(checks))) is (product == "kubeception")
+    assert "all 1 " not in repr(checks)
