@@ -27,7 +27,10 @@ from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support import stateful_sets as sets
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
-OF_GKE = re.compile(r"gke|kube-etcd|on-?prem|kubeception|vendor|etcd\.local\.config", re.IGNORECASE)
+# The record has one name for every product, because the janitor and the worker's role find it by that name.
+OF_GKE = re.compile(
+    r"gke|kube-etcd(?!-replacement)|on-?prem|kubeception|vendor|etcd\.local\.config", re.IGNORECASE
+)
 OPTIONS = {
     "ETCD_DATA_DIR": "/data/etcd",
     "ETCD_INITIAL_CLUSTER_STATE": "new",
@@ -114,6 +117,7 @@ class AdminCluster(ScriptedEtcd):
         self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
     ) -> CommandResult:
         self.commands.append(command)
+        command = command[command.index("etcdctl") :] if command[0] == "env" else command
         return await super().execute(namespace, NAMES[int(pod[-1])], container, command, seconds=seconds)
 
     async def find(self, kind: Kind, namespace: str | None = None, **selectors: str) -> list[Object]:
