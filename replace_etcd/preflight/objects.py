@@ -23,7 +23,8 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     is_in_config_map,
     needs_copy,
 )
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, too_few
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, read_etcd, too_few
+from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
 from replace_etcd.kubernetes.shapes.pod_template import (
     VARIABLE,
     FlagNotSet,
@@ -47,6 +48,8 @@ from replace_etcd.preflight.stateful_set.field_managers import check_managers
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.preflight.stateful_set.versions import check_versions
 
+OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
+
 
 async def check_admin_cluster(state: PreflightState) -> None:
     """Check that the admin cluster answers, and that a replacement is allowed in this user cluster."""
@@ -61,7 +64,7 @@ async def check_objects(state: PreflightState) -> None:
     if stateful_set is None:
         return
     state.stateful_set = stateful_set
-    _report_unknown_user_cluster(state)
+    _settle_checks_of_vendor(state)
     await check_manifest(state)
     if state.findings.may_go_on:
         check_client_secret(state)
@@ -92,9 +95,16 @@ async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> No
         await check_etcd_start(state)
 
 
-def _report_unknown_user_cluster(state: PreflightState) -> None:
-    """Report that the OnPremUserCluster was not found or not read, unless the etcd is of another product."""
+def _settle_checks_of_vendor(state: PreflightState) -> None:
+    """Keep the checks of the OnPremUserCluster only for an etcd that may be the vendor's.
+
+    Those checks run before the StatefulSet is known, because with Controlplane V2 there is none. An etcd of no known
+    product keeps them if the object exists. A missing or unreadable object matters only for the vendor's etcd.
+    """
     settings, name = state.tools.settings, state.namespace
+    etcd = read_etcd(state.stateful_set)
+    if etcd and etcd.recognised_as not in ("", KUBECEPTION):
+        state.findings.checks[:] = [check for check in state.findings.checks if check.name not in OF_VENDOR]
     if not is_of_runbook(state.stateful_set, settings.stateful_set):
         return
     if state.owner_not_read:

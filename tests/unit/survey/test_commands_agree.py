@@ -15,7 +15,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.discovery import DiscoveryActivities
 from activities.doctor import DoctorActivities
 from activities.etcd_health import SurveyActivities
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, CommandResult, Kind, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, USER_CLUSTER, CommandResult, Kind, Object
 from replace_etcd.kubernetes.shapes.known_shapes import SHAPES
 from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest
@@ -206,6 +206,18 @@ async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str
             (Replacement.REFUSED, True) if has_quorum else (Replacement.RESTORE, False)
         )
     assert product == "kubeception" or not OF_GKE.findall(repr(found))
+
+
+@pytest.mark.parametrize(
+    ("product", "applies"), [("kubeception", True), ("unknown", True), ("Kamaji", False)]
+)
+async def test_the_vendor_s_object_does_not_concern_another_product(product: str, applies: bool) -> None:
+    cluster = AdminCluster(ACCEPTED[product])
+    spec = {"enableControlplaneV2": True, "gkeOnPremVersion": "1.32.0"}
+    cluster.objects[USER_CLUSTER.plural, "tenant"] = {"metadata": {"name": "tenant"}, "spec": spec}
+    plan = (await answers_of(cluster)).plan
+    assert ("Controlplane V2" in evidence(plan, Verdict.REFUSE)) is applies
+    assert bool(OF_GKE.search(repr(plan))) is applies
 
 
 async def test_a_running_pod_proves_that_a_script_unsets_the_second_option() -> None:
