@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.edits.disruption_budget import (
     backup_of,
     is_ours_to_restore,
     is_temporary,
+    limit_of,
     may_be_deleted,
     missing_budget,
     restoring_patch,
@@ -77,7 +78,7 @@ class PodDisruptionBudgetActivities:
             await attempt.write_down(backup=backup)
         return BackedUp(
             backup=backup,
-            note=f"{backup.manifest['spec']}" if backup.manifest else "there is no PodDisruptionBudget",
+            note=limit_of(backup.manifest) if backup.manifest else "there is no PodDisruptionBudget",
         )
 
     @step("delete PodDisruptionBudget {target.pdb}", attempt=60, total=180, priority=BEFORE_OTHERS)
@@ -149,9 +150,9 @@ class PodDisruptionBudgetActivities:
                 budget = await self._tools.cluster.create(PDB, wanted, input.target.user_cluster)
             budget = await self._patch(attempt, input, lambda found: restoring_patch(found, wanted), budget)
         if budget["spec"] == wanted["spec"]:
-            return LeftInPlace(note=f"{wanted['spec']}")
+            return LeftInPlace(note=limit_of(wanted))
         left = f"PodDisruptionBudget {input.target.pdb} was changed by somebody else, and is left as it is"
-        return LeftInPlace(note=f"{budget['spec']}", left=[left])
+        return LeftInPlace(note=limit_of(budget), left=[left])
 
     async def _stay_strict(self, attempt: Attempt, input: BudgetInput) -> LeftInPlace:
         if not is_temporary(await self._make_strict(attempt, input)):

@@ -26,6 +26,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.placement.scheduling import obstacles
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
@@ -165,7 +166,7 @@ class RestartActivities:
             why = (
                 f"{target.replica} runs with {target.flag.existing} and is not restarted: not every voter is healthy, "
                 "or its node is cordoned; delete the pod once all voters are healthy, and check that updateStrategy is "
-                f"{target.update_strategy}"
+                f"{in_words(target.update_strategy)}"
             )
             return LeftInPlace(note=why, left=[why])
         await self._restart(attempt, target, pod, voters)

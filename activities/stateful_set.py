@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     way_to_roll_out,
     would_restart,
 )
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
@@ -70,7 +71,8 @@ class StatefulSetActivities:
                 temporary,
             ):
                 raise PreconditionFailed(
-                    f"somebody else edits the StatefulSet: the flag is {flag!r}, the updateStrategy {strategy}"
+                    f"somebody else edits the StatefulSet: the flag is {flag!r},"
+                    f" the updateStrategy has {in_words(strategy)}"
                 )
             return [
                 tested(target.flag.path, flag),
@@ -142,7 +144,7 @@ class StatefulSetActivities:
                 # No pod differs from the template, so there is no need to wait for the controller.
                 await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
             left += await self._restore_service(attempt, target)
-        return LeftInPlace(note="; ".join(left) or f"{target.update_strategy}", left=left)
+        return LeftInPlace(note="; ".join(left) or in_words(target.update_strategy), left=left)
 
     @step(
         "restore {target.flag.original} and the update strategy", attempt=120, gives_back=True, priority=FIRST

@@ -32,6 +32,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
     parse_status,
 )
+from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.plan import Member
@@ -251,11 +252,20 @@ class EtcdClient:
         self, place: Place, pod: str, *, endpoint: str | None = None, seconds: float | None = None
     ) -> MemberStatus:
         """Return the `endpoint status` of the pod's member, or of the member at `endpoint`."""
-        if endpoint is None:
+        if endpoint is not None:
+            answer = await self.probe(place, pod, endpoint, seconds=seconds)
+        else:
             answer = await self.ask(place, pod, ENDPOINT_STATUS, seconds=seconds)
-        else:  # another member may be slow to answer, so this command stays out of the pod's queue
-            answer = await self.run(place, pod, ENDPOINT_STATUS, endpoint=endpoint, seconds=seconds)
+            if place.etcdctl and place.etcdctl.has_fixed_endpoint:
+                answer = await only_of_own_member(self._tools.cluster, place.user_cluster, pod, answer)
         return parse_status(output_of("etcdctl endpoint status", answer))
+
+    async def probe(self, place: Place, pod: str, url: str, *, seconds: float | None = None) -> CommandResult:
+        """Run `endpoint status` in a pod against another member. That may be slow, so it stays out of the queue."""
+        if not (place.etcdctl and place.etcdctl.has_fixed_endpoint):
+            return await self.run(place, pod, ENDPOINT_STATUS, endpoint=url, seconds=seconds)
+        of_all = await self.run(place, pod, STATUS_OF_ALL, seconds=seconds and max(seconds, SHORTEST_SECONDS))
+        return status_at(url, of_all, may_be_removed=isinstance(place, ReplacementTarget))
 
     async def members_by(self, place: Place, pod: str, *, seconds: float | None = None) -> list[Member]:
         """Return the member list according to one pod's member, sorted by id. A learner rejects this request."""

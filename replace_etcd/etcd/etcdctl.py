@@ -103,19 +103,16 @@ def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, secon
     variables are unset. If there are none, `etcdctl` is started directly: many etcd images have no `env` and no shell.
     """
     log_in = ["sh", "-c", LOG_IN, "sh"] if access.logs_in_as_root else []
-    named = {"cacert": access.cacert, "cert": access.cert, "key": access.key}
-    files = {name: file for name, file in named.items() if file and name not in access.already_set}
-    with_tls = not endpoint.startswith("http://")
-    return [
-        *log_in,
-        *_without_variables(access),
-        "etcdctl",
-        f"--endpoints={endpoint}",
-        *(f"--{name}={file}" for name, file in files.items() if with_tls),
-        f"--command-timeout={seconds:g}s",
-        f"--dial-timeout={min(seconds, 3):g}s",
-        *arguments,
-    ]
+    tls = {"cacert": access.cacert, "cert": access.cert, "key": access.key}
+    tls["insecure-skip-tls-verify"] = "true" if access.skips_verification else ""
+    options = {
+        "endpoints": endpoint,
+        **({} if endpoint.startswith("http://") else {name: value for name, value in tls.items() if value}),
+        "command-timeout": f"{seconds:g}s",
+        "dial-timeout": f"{min(seconds, 3):g}s",
+    }
+    flags = [f"--{name}={value}" for name, value in options.items() if name not in access.already_set]
+    return [*log_in, *_without_variables(access), "etcdctl", *flags, *arguments]
 
 
 def _without_variables(access: EtcdctlAccess) -> list[str]:

@@ -47,6 +47,13 @@ class EtcdctlAccess(Message):
     """If the variables cannot be unset: the options that they set, which are then not passed as flags."""
     logs_in_as_root: IfSet[bool] = False
     """Whether a shell in the container passes the password of etcd's root user, which only the container knows."""
+    skips_verification: IfSet[bool] = False
+    """Whether etcd signs its own server certificate (`--auto-tls`), so that no client can verify it."""
+
+    @property
+    def has_fixed_endpoint(self) -> bool:
+        """Whether ETCDCTL_ENDPOINTS selects the member instead of `endpoint` (`replace_etcd.etcd.fixed_endpoint`)."""
+        return "endpoints" in self.already_set
 
     def endpoint_in(self, pod: str) -> str:
         """Return the endpoint of the member that runs in the pod."""

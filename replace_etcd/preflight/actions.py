@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
@@ -18,9 +19,23 @@ class _ObjectActions:
     restore: list[str]
 
 
-def actions_of(request: ReplacementRequest, target: ReplacementTarget) -> list[str]:
+def actions_of(
+    request: ReplacementRequest, target: ReplacementTarget, *, takes_snapshot: bool, has_backup: bool
+) -> list[str]:
     """Return the actions of the replacement, in the order of its steps."""
-    objects = _with_edits(request, target) if target.edit_policy.allows_edits else _without_edits(target)
+    actions = _changes(request, target, has_backup=has_backup)
+    if takes_snapshot and not target.is_removed:
+        snapshot = "take a snapshot of a survivor, and store it on the worker"
+        actions.insert(actions.index(_removal(target)), snapshot)
+    return actions
+
+
+def _changes(request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool) -> list[str]:
+    objects = (
+        _with_edits(request, target, has_backup=has_backup)
+        if target.edit_policy.allows_edits
+        else _without_edits(target)
+    )
     if target.volume_to_leave:
         return _with_new_volume(target, objects)
     directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
@@ -55,7 +70,7 @@ def _with_new_volume(target: ReplacementTarget, objects: _ObjectActions) -> list
         f"delete pod {target.replica} by force, unless Kubernetes has done so since {target.node} was deleted"
         if target.node_is_deleted
         else f"cordon node {target.node}, and delete pod {target.replica} ({target.pod_uid}) by force",
-        f"take a snapshot through a utility Pod on {target.utility_node}",
+        f"create a utility Pod on {target.utility_node}, for the snapshot",
         _removal(target),
         f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it",
         f"delete claim {target.claim} ({target.claim_uid}): {target.replica} starts on another node, with a new volume",
@@ -63,31 +78,42 @@ def _with_new_volume(target: ReplacementTarget, objects: _ObjectActions) -> list
     ]
 
 
-def _with_edits(request: ReplacementRequest, target: ReplacementTarget) -> _ObjectActions:
+def _with_edits(
+    request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
+) -> _ObjectActions:
     flag, joining = target.flag, target.joining
     pdb = f"PodDisruptionBudget {target.user_cluster}/{target.pdb}"
-    patch = (
-        f"patch StatefulSet {target.user_cluster}: {joining.describe_edit(flag, 'updateStrategy OnDelete')}"
-    )
+    edit = joining.describe_edit(flag, "updateStrategy OnDelete")
+    patch = f"patch StatefulSet {target.user_cluster}/{stateful_set_name(target)}: {edit}"
+    # An unfinished replacement may have deleted the PDB, and has its backup.
+    has_pdb = target.pdb_uid is not None or has_backup
     widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
-    delete_pdb = f"check that {target.replica} still fails, then delete PodDisruptionBudget {target.pdb}"
+    still_fails = f"check that {target.replica} still fails"
+    delete_pdb = f"{still_fails}, then delete PodDisruptionBudget {target.pdb}"
     strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
     return _ObjectActions(
         edit=[
-            f"back up {pdb}",
+            f"back up {pdb}" if has_pdb else "",
             f"copy ConfigMap {flag.original}, with the flag existing" if needs_copy(target) else "",
             patch,
             widen if target.service_to_widen else "",
         ],
-        edit_for_new_volume=[f"back up {pdb}, and admit no eviction until the end", patch],
+        edit_for_new_volume=[
+            f"{f'back up {pdb}' if has_pdb else f'create a temporary {pdb}'}, and admit no eviction until the end",
+            patch,
+        ],
         evict=[
-            "" if request.pod_disruption_budget is PdbMode.KEEP else delete_pdb,
+            ""
+            if request.pod_disruption_budget is PdbMode.KEEP
+            else delete_pdb
+            if target.pdb_uid
+            else still_fails,
             f"evict pod {target.replica} ({target.pod_uid})",
             "create a PodDisruptionBudget with maxUnavailable: 0, until the new member is verified",
         ],
         restore=[
             joining.describe_restore(flag, target.replica, strategy),
-            f"restore {pdb}, verify the result",
+            f"{f'restore {pdb}' if has_pdb else 'delete the temporary PodDisruptionBudget'}, verify the result",
         ],
     )
 

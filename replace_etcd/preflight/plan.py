@@ -117,7 +117,7 @@ def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
     return Plan(
         diagnosis=state.diagnosis,
         checks=state.findings.checks,
-        actions=actions_of(state.request, target) if target else [],
+        actions=_actions(state, target) if target else [],
         drained=state.drained,
         target=target.model_copy(update=unset) if target else None,
         for_steps=for_steps,
@@ -125,6 +125,16 @@ def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
         resume=state.resume,
         silent_seconds=time.monotonic() - silent_since if silent_since else 0.0,
         made_at=datetime.now(UTC),
+    )
+
+
+def _actions(state: PreflightState, target: ReplacementTarget) -> list[str]:
+    backup = state.record.backup if state.record else None
+    return actions_of(
+        state.request,
+        target,
+        takes_snapshot=state.tools.settings.snapshot_dir is not None,
+        has_backup=backup is not None and backup.manifest is not None,
     )
 
 

@@ -37,7 +37,8 @@ def print_discovery(found: Discovery) -> None:
 
 
 def _discovery_row(etcd: HostedEtcd) -> tuple[str, ...]:
-    can = f"no: {etcd.why_not}" if etcd.why_not else "yes"
+    yes = f"yes, if {etcd.provided_that}" if etcd.provided_that else "yes"
+    can = f"no: {etcd.why_not}" if etcd.why_not else yes
     known = etcd.recognised_as or "unknown"
     return etcd.namespace, etcd.name, str(etcd.replicas), known, JOIN_METHODS[etcd.join_method], can
 

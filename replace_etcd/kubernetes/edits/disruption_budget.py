@@ -6,6 +6,7 @@ from typing import Any
 from replace_etcd.cluster import AdminCluster, Kind, Object, Patch
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetInput
 from replace_etcd.settings import Settings
@@ -28,6 +29,11 @@ def controller_of(budget: Object) -> str | None:
     """Return the controller that owns the PDB and would recreate it; None if there is no such controller."""
     owners = budget["metadata"].get("ownerReferences") or []
     return next((f"{o['kind']} {o['name']}" for o in owners if o.get("controller")), None)
+
+
+def limit_of(budget: Object) -> str:
+    """Return the PDB's spec without its selector, as text for a message."""
+    return in_words(budget["spec"], without="selector")
 
 
 def without_server_fields(budget: Object) -> Object:

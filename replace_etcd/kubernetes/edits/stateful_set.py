@@ -9,6 +9,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.models.way_out import WayOut
@@ -84,7 +85,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     if flag_of(found, target) != target.flag.existing or strategy != strategy_during_replacement(target):
         raise PreconditionFailed(
             f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
-            f" the updateStrategy {strategy}"
+            f" the updateStrategy has {in_words(strategy)}"
         )
     if target.template_digest and template_digest(found, target.flag) != target.template_digest:
         raise PreconditionFailed(

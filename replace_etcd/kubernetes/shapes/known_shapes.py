@@ -57,6 +57,8 @@ class KnownShape:
     """Name of the StatefulSet or of etcd's container."""
     client_secret: str = ""
     """The Secret with root's certificate, which no etcd pod mounts; `{stateful_set}` is the StatefulSet's name."""
+    issued_client_secret: str = ""
+    """That Secret if cert-manager issues the certificates. The pods then mount theirs through a projected volume."""
 
 
 SHAPES = (
@@ -82,6 +84,13 @@ SHAPES = (
         owner="etcd.aenix.io",
     ),
     KnownShape(
+        "etcd-io/etcd-operator",
+        JoinMethod.OPERATOR,
+        "it has none: the operator scales the StatefulSet down after a `member remove`, which deletes the last pod"
+        " even if it is a survivor. Stop the operator, replace the member by hand, then start the operator",
+        owner="operator.etcd.io",
+    ),
+    KnownShape(
         "k0smotron",
         JoinMethod.IMAGE,
         owner="k0smotron.io",
@@ -104,6 +113,7 @@ SHAPES = (
         "Kamaji",
         label=("app.kubernetes.io/name", "kamaji-etcd"),
         client_secret="{stateful_set}-root-client-certs",  # noqa: S106 - the name of a Secret
+        issued_client_secret="{stateful_set}-client-certs",  # noqa: S106
     ),
     KnownShape("vcluster", label=("app", "vcluster-etcd")),
     KnownShape("kcp", label=("app.kubernetes.io/name", "kcp")),
@@ -118,6 +128,19 @@ def recognise(stateful_set: Object, container: Object) -> tuple[KnownShape, list
         if signs := list(_signs(shape, stateful_set, container)):
             return shape, signs
     return KnownShape(""), []
+
+
+def client_secret(stateful_set: Object, container: Object) -> str:
+    """Return the name that the product gives the Secret with root's certificate; empty if it has no such Secret."""
+    shape, _ = recognise(stateful_set, container)
+    volumes = stateful_set["spec"]["template"]["spec"].get("volumes") or []
+    sources = [source for volume in volumes for source in volume.get("projected", {}).get("sources") or []]
+    name = stateful_set["metadata"]["name"]
+    if any("secret" in source for source in sources):
+        return shape.issued_client_secret.format(stateful_set=name)[:63].removesuffix(
+            "-"
+        )  # as the chart does
+    return shape.client_secret.format(stateful_set=name)
 
 
 def why_not_adding(stateful_set: Object, container: Object) -> str:

@@ -79,7 +79,7 @@ def find_flag(template_spec: Object, container: str) -> FlagPlace:
         )
     if len(places) > 1:
         found = [place.pointer for place in places]
-        raise NotFound(f"container {container} has {FLAG} in {len(places)} places: {found}")
+        raise NotFound(f"container {container} has {FLAG} in {len(places)} places: {', '.join(found)}")
     return places[0]
 
 
@@ -219,9 +219,9 @@ def arguments(container: Object) -> list[str]:
 
 def option(container: Object, name: str) -> str | None:
     """Return the value of an etcd option, from the command line or its variable."""
-    tokens = " ".join(arguments(container)).split()
+    tokens = [token.lstrip("\"'") for token in " ".join(arguments(container)).split()]
     for position, token in enumerate(tokens):
-        key, _, value = token.lstrip("-").partition("=")
+        key, _, value = token.lstrip("-").rstrip("\"'").partition("=")
         if token.startswith("-") and key == name:
             after = tokens[position + 1] if position + 1 < len(tokens) else None
             return value.strip("\"'") or (after and after.strip("\"'"))

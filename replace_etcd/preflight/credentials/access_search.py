@@ -52,13 +52,12 @@ def other_accesses(container: Object, settings: Settings, namespace: str, said: 
         found = [access.model_copy(update={"logs_in_as_root": False}) for access in found]
     cleared = [each.model_copy(update={"clear": list(dict.fromkeys([*each.clear, *seen]))}) for each in found]
     if NO_ENV in said:
-        by_shell = (
-            [] if NO_SHELL in said else [each.model_copy(update={"by_shell": True}) for each in cleared]
-        )
         bare = [each for access in found if not (each := without_env(access, container, seen)).clear]
-        # Variables for the TLS files cost nothing. Those for endpoint and timeouts are the last resort.
+        if NO_SHELL in said:
+            return bare
+        # Variables for the TLS files cost nothing. Those for endpoint and timeouts are used only without a shell.
         with_files = [each for each in bare if set(each.already_set) <= set(DOCUMENTED)]
-        return [*with_files, *by_shell, *(each for each in bare if each not in with_files)]
+        return [*with_files, *(each.model_copy(update={"by_shell": True}) for each in cleared)]
     if seen or NO_SHELL in said:
         return cleared
     first, *others = found

@@ -37,7 +37,8 @@ async def check_certificates(state: PreflightState) -> None:
     access = state.etcdctl or documented_access(state.tools.settings)
     paths = certificate_files(state.etcd_container, access)
     if not paths:
-        state.findings.ok("certificates", "no certificates are needed, because etcd serves without TLS")
+        why = "etcd signs its own" if access.skips_verification else "etcd serves without TLS"
+        state.findings.ok("certificates", f"no certificates are needed, because {why}")
         return
     running = [name for name, pod in state.pods.items() if container_runs(pod, state.container)]
     answers = await gather(*(_read_certificates(state, pod, paths) for pod in running))

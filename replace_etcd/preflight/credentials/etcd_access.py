@@ -6,29 +6,30 @@ A lost quorum is reported only if the members were queried and did not answer, n
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.judge import NO_QUORUM as NO_QUORUM  # noqa: PLC0414 - other checks give this advice, too
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
-from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access, without_env
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.preflight.credentials.access_search import NO_ENV, AccessSearch
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.settings import Settings
 
 FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
-NO_ENV, NO_SHELL = '"env": executable file not found', '"sh": executable file not found'
+OF_VARIABLES = ("ETCDCTL_ENDPOINTS names", "ETCDCTL_WRITE_OUT")
+FIXED_VARIABLES = (
+    "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them. That is not"
+    " possible with ETCDCTL_WRITE_OUT, ETCDCTL_HEX, ETCDCTL_CLUSTER or ETCDCTL_DISCOVERY_SRV, with a timeout above"
+    " 10 s, or if ETCDCTL_ENDPOINTS names anything but the pod's own member. The running pods keep their variables,"
+    " and must not be restarted while a member is down: replace the member by hand (docs/runbook.md), and correct the"
+    " variables once every member is healthy"
+)
 # Pairs of an error text and its remedy. The first match wins.
 WAYS_OUT = (
-    (
-        NO_ENV,
-        "etcdctl rejects a flag that is also set as an ETCDCTL_* variable, and this image has neither env nor sh to"
-        " unset the variables. The running pods keep their variables, and must not be restarted while a member is"
-        " down: replace the member by hand (docs/runbook.md), and remove the variables once every member is healthy",
-    ),
+    *((sign, FIXED_VARIABLES) for sign in (NO_ENV, *OF_VARIABLES)),
     (
         "authentication failed",
         "the password of the etcd user differs from the password in the etcd pods: change the user's password to"
@@ -91,8 +92,10 @@ async def try_other_accesses(
     running = [pod for pod in health.silent if container_runs(state.pods[pod], state.container)]
     if health.statuses or not running:
         return health
-    said = "\n".join(answer.words for answer in health.silent.values())
-    for access in other_accesses(state.etcd_container, state.tools.settings, state.namespace, said):
+    said = [answer.words for answer in health.silent.values()]
+    search = AccessSearch(state.etcd_container, state.tools.settings, state.namespace, said)
+    last: dict[str, CommandOutcome[MemberStatus]] = {}
+    for access in search:
         place = ReachedBy(state.user_cluster, state.container, access)
         found = await read_statuses(survivors, place, running, seconds=seconds)
         if found.statuses:
@@ -101,21 +104,13 @@ async def try_other_accesses(
             return replace(
                 found, silent={pod: answer for pod, answer in silent.items() if pod not in found.statuses}
             )
-    return health
-
-
-def other_accesses(container: Object, settings: Settings, namespace: str, said: str) -> list[EtcdctlAccess]:
-    """Return the etcdctl options to try after the first set failed with the error `said`, the most promising first."""
-    first, *others = accesses(container, settings, namespace)
-    if NO_ENV in said:
-        bare = [without_env(access, container) for access in (first, *others)]
-        by_shell = [access.model_copy(update={"by_shell": True}) for access in (first, *others)]
-        return [*(access for access in bare if not access.clear), *by_shell]
-    if NO_SHELL in said:  # sh is needed only to log in; a certificate is enough to read the status
-        return [access.model_copy(update={"logs_in_as_root": False}) for access in (first, *others)]
-    # "x509" means that the client rejected the server's certificate. A server that rejects the client's disconnects.
-    other_endpoint_first = "x509" in said
-    return sorted(others, key=lambda access: (access.cert == first.cert) is not other_endpoint_first)
+        search.failed_with(answer.words for answer in found.silent.values())
+        last = found.silent
+    # A refusal of the variables says more than the missing `env`. Silence does not: they may name no member at all.
+    refused = {
+        pod: answer for pod, answer in last.items() if any(sign in answer.words for sign in OF_VARIABLES)
+    }
+    return replace(health, silent=health.silent | refused)
 
 
 async def require_majority(state: PreflightState, health: ClusterHealth) -> bool:
@@ -153,7 +148,13 @@ def _report_access(state: PreflightState) -> None:
     access = state.etcdctl or documented_access(state.tools.settings)
     files = "without TLS" if access.endpoint.startswith("http://") else access.cert
     cleared = f"; variables unset: {', '.join(access.clear)}" if access.clear else ""
-    state.findings.ok("access to etcd", f"etcdctl at {access.endpoint}, {files}{cleared}")
+    files = (
+        "with a server certificate that cannot be verified (--auto-tls)"
+        if access.skips_verification
+        else files
+    )
+    endpoint = "each pod's ETCDCTL_ENDPOINTS" if access.has_fixed_endpoint else access.endpoint
+    state.findings.ok("access to etcd", f"etcdctl at {endpoint}, {files}{cleared}")
 
 
 def refuse_without_leader(state: PreflightState, health: ClusterHealth) -> None:

@@ -135,7 +135,8 @@ async def missing_rights(tools: Toolbox, wanted: list[Right]) -> list[str]:
 
 def evidence_of(missing: list[str], asked: int) -> str:
     """Format the evidence of a permission check: the missing permissions, or how many are granted."""
-    return f"missing: {', '.join(missing)}" if missing else f"all {asked} permissions are granted"
+    granted = "the permission is granted" if asked == 1 else f"all {asked} permissions are granted"
+    return f"missing: {', '.join(missing)}" if missing else granted
 
 
 def rights(
@@ -201,9 +202,9 @@ def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
     ]
 
 
-def common_rights(settings: Settings) -> list[Right]:
+def common_rights(settings: Settings, *, whole_node: bool = True) -> list[Right]:
     """Return the permissions that do not depend on the user cluster."""
-    return [*_shared_rights(settings), *_cluster_rights(), *_drain_rights()]
+    return [*_shared_rights(settings), *_cluster_rights(), *(_drain_rights() if whole_node else ())]
 
 
 def janitor_rights(settings: Settings) -> list[Right]:

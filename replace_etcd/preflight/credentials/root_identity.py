@@ -9,7 +9,7 @@ Secrets that the settings allow.
 
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.shapes.known_shapes import recognise
+from replace_etcd.kubernetes.shapes.known_shapes import client_secret
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.state import PreflightState
 
@@ -81,7 +81,7 @@ def _default_secret(state: PreflightState) -> str:
 
 
 def _secret_of_product(state: PreflightState) -> str:
-    return recognise(state.stateful_set, state.etcd_container)[0].client_secret
+    return client_secret(state.stateful_set, state.etcd_container)
 
 
 def _name_and_key(state: PreflightState, entry: str) -> tuple[str, str]:

@@ -19,8 +19,8 @@ from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
 
-_OPTION = re.compile(r"(?<!\S)--?([a-z][a-z0-9-]+)")
-_FORCE = re.compile(r"\s*(?<!\S)--?force-new-cluster(?![\w-])(?:=(\S+))?")
+_OPTION = re.compile(r"(?<!\S)[\"']?--?([a-z][a-z0-9-]+)")
+_FORCE = re.compile(r"\s*(?<!\S)([\"']?)--?force-new-cluster(?![\w-])(?:=(\S+))?\1")
 _FORCED = "ETCD_FORCE_NEW_CLUSTER"
 _KINDS = {"initContainers": "init container", "containers": "container"}
 _TRUE = ("1", "t", "true")
@@ -192,7 +192,7 @@ def _forced(container: Object) -> Iterator[tuple[str, str]]:
     for field in ("command", "args"):
         for position, text in enumerate(container.get(field) or []):
             match = _FORCE.search(without_comments(text))
-            if match and (match[1] or "true").lower() in _TRUE:
+            if match and (match[2] or "true").lower() in _TRUE:
                 yield f"{field}/{position}", text
     for position, entry in enumerate(container.get("env") or []):
         if entry["name"] == _FORCED and str(entry.get("value")).lower() in _TRUE:

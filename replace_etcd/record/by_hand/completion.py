@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     old_data_on_volume,
     wipe_command,
 )
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed, pods
@@ -305,7 +306,7 @@ class Completion(Steps):
         why = "a pod differs from the template, and a rollout would restart it: OnDelete stays; ask for help"
         strategy = self.patch_template([replaced("/spec/updateStrategy", self.target.update_strategy)])
         return Step(
-            f"Restore the update strategy: {self.target.update_strategy}.",
+            f"Restore the update strategy: {in_words(self.target.update_strategy)}.",
             ["wait_until observed", f"pods_match_template &&\n  {strategy} ||\n  stop {quote(why)}"],
             needs_editable_objects=True,
         )

@@ -2,6 +2,7 @@
 
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import is_below
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed
 from replace_etcd.record.by_hand.shell import Step, command_line, quote
@@ -32,7 +33,8 @@ class Rollback(Steps):
         return Step(
             "Restore the flag, and then the update strategy.",
             [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}', *self._restore_strategy()],
-            explanation=f"Afterwards the flag is {flag.original}, and the update strategy {target.update_strategy}.",
+            explanation=f"Afterwards the flag is {flag.original},"
+            f" and the update strategy has {in_words(target.update_strategy)}.",
             needs_editable_objects=True,
         )
 

@@ -7,7 +7,8 @@ from replace_etcd.etcd.etcdctl import etcdctl, reachable_urls
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.preflight.credentials.etcd_access import other_accesses, way_out
+from replace_etcd.preflight.credentials.access_search import other_accesses
+from replace_etcd.preflight.credentials.etcd_access import way_out
 from replace_etcd.settings import Settings
 
 POD_NAME = {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
@@ -118,10 +119,8 @@ def test_without_env_a_flag_is_omitted_if_a_variable_has_the_same_value() -> Non
     assert not [word for word in command if word.startswith(("--cert", "--key"))]
 
 
-def test_without_env_a_conflicting_variable_must_be_unset() -> None:
-    assert bare(**SAME, ETCDCTL_ENDPOINTS="https://etcd:2379").clear == ["ETCDCTL_ENDPOINTS"]
-    found = KARMADA | {"env": [POD_NAME | {"name": "ETCDCTL_ENDPOINTS"}]}
-    assert without_env(accesses(found, Settings(), "space")[0], found).clear == ["ETCDCTL_ENDPOINTS"]
+def test_without_env_a_variable_for_the_output_format_must_be_unset() -> None:
+    assert bare(**SAME, ETCDCTL_WRITE_OUT="table").clear == ["ETCDCTL_WRITE_OUT"]
     assert "must not be restarted" in way_out(['exec: "env": executable file not found in $PATH'])
 
 

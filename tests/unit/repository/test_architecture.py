@@ -21,7 +21,7 @@ def test_activities_has_only_classes_of_activities() -> None:
 
 def test_one_module_knows_the_names_of_products() -> None:
     """kubeception is exempt, because its names are the defaults of the settings."""
-    names = {re.match(r"\w+", each.name)[0] for each in SHAPES if each.name != KUBECEPTION}  # type: ignore[index]
+    names = {re.match(r"etcd\S+|\w+", each.name)[0] for each in SHAPES if each.name != KUBECEPTION}  # type: ignore[index]
     knows = re.compile("|".join(names), re.IGNORECASE)
     folders = [ROOT / name for name in ("activities", "replace_etcd", "workflows")]
     files = [ROOT / "worker.py", *(file for folder in folders for file in folder.rglob("*.py"))]
