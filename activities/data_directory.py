@@ -9,7 +9,8 @@ from replace_etcd.errors import CommandFailed, PreconditionFailed, UtilityPodGon
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.etcd.survivors import Survivors, output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, log_directory
+from replace_etcd.kubernetes.edits.drain import pods_on
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, log_directory, uses_data
 from replace_etcd.kubernetes.pods.wipe import (
     OLD_DATA,
     REFUSALS,
@@ -18,7 +19,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     why_not_wiped,
     wipe_command,
 )
-from replace_etcd.kubernetes.shapes.pod_template import uses_claim
+from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.steps import StepResult, UtilityPodInput
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
@@ -85,7 +86,7 @@ class DataDirectoryActivities:
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
         kept = f"; its old data is in {old_data_on_volume(target)}" if target.keeps_old_data else ""
-        return StepResult(note=f"{target.data_path} on {target.claim} is empty{kept}")
+        return StepResult(note=f"{target.data_path} on {target.data_volume} is empty{kept}")
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""
@@ -117,14 +118,17 @@ class DataDirectoryActivities:
 
     async def _volume_must_be_free(self, input: UtilityPodInput) -> None:
         target = input.target
-        pods = await self._tools.cluster.find(POD, target.user_cluster)
+        if isinstance(target.data_volume, HostPath):  # a pod of any namespace can mount it
+            pods = await pods_on(self._tools, target.node)
+        else:
+            pods = await self._tools.cluster.find(POD, target.user_cluster)
         for pod in pods:
             metadata = pod["metadata"]
             on_node = pod["spec"].get("nodeName")
-            if uses_claim(pod, target.claim) and on_node and metadata["uid"] != input.utility_uid:
+            if uses_data(pod, target) and on_node and metadata["uid"] != input.utility_uid:
                 error = PreconditionFailed if metadata.get("deletionTimestamp") else VolumeTaken
                 raise error(
-                    f"pod {metadata['name']} uses {target.claim} on {on_node}, so nothing was deleted"
+                    f"pod {metadata['name']} uses {target.data_volume} on {on_node}, so nothing was deleted"
                 )
         if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
             raise UtilityPodGone(f"pod {self._utility_pod(input)}, uid {input.utility_uid}, was deleted")

@@ -3,6 +3,8 @@
 The update strategy stays `OnDelete` meanwhile, so the StatefulSet controller restarts nothing. Normally only the
 replaced pod has `existing`; a survivor has it if its node rebooted during the replacement (docs/contract.md, Order, 8).
 In a rollback, the pod to restart is the one that was re-created after the eviction, and is normally not scheduled yet.
+
+Without a claim a restart may cost a pod its data. So only the replaced pod on a hostPath is restarted, on its own node.
 """
 
 import asyncio
@@ -17,6 +19,7 @@ from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors, output_of
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import release_node
+from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
@@ -64,12 +67,14 @@ class RestartActivities:
             if flag_of(stateful_set, target) == target.flag.existing:
                 await release_node(self._tools, attempt, target)
                 return StepResult(note=f"{target.joining.why_no_restart}: nothing to restart")
+            if not target.data_volume.follows_replica:  # an earlier attempt may have ended during the restart
+                await unpin_when_created(self._tools, attempt, target)
             # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
             nodes: dict[str, Object | None] = {}
             for pod in pods:
-                if flag_in_pod(pod, target) == target.flag.existing:
+                if flag_in_pod(pod, target) == target.flag.existing and _keeps_data_in_restart(pod, target):
                     nodes[pod["spec"].get("nodeName")] = await self._wait_for_node(pod)
                     voters = await self._wait_for_all_voters(target, stateful_set, pods)
                     await self._restart(attempt, target, pod, voters)
@@ -94,6 +99,10 @@ class RestartActivities:
         target = input.target
         if target.flag.existing == target.flag.original:
             return LeftInPlace(note="the flag was existing before")
+        if not target.data_volume.follows_replica:
+            return LeftInPlace(
+                note=f"nothing to do: a pod with {target.data_volume} stays while its member is listed"
+            )
         async with fenced(self._tools, input) as attempt:
             try:
                 stateful_set = await read_stateful_set(self._tools, target)
@@ -181,8 +190,11 @@ class RestartActivities:
     ) -> None:
         name = pod["metadata"]["name"]
         await self._move_leadership_away(target, attempt, name, voters)
-        await attempt.check_before_change()
-        await self._tools.cluster.delete(POD, name, target.user_cluster, uid=pod["metadata"]["uid"])
+        if target.data_volume.follows_replica:
+            await attempt.check_before_change()
+            await self._tools.cluster.delete(POD, name, target.user_cluster, uid=pod["metadata"]["uid"])
+        else:
+            await recreate_on_node(self._tools, attempt, target, pod)
         report_progress(f"waiting until pod {name} is back with {target.flag.original}")
         async with explaining_timeout(self._tools, target, name):
             await self._tools.cluster.wait_for(
@@ -255,6 +267,12 @@ class RestartActivities:
             why = f": {describe_with_remedy(found)}" if found else ""
             report_progress(f"{len(voters)} of {target.voters} voters healthy{others}{why}")
             await asyncio.sleep(pause_after(time.monotonic() - began))
+
+
+def _keeps_data_in_restart(pod: Object, target: ReplacementTarget) -> bool:
+    """Whether the pod's successor finds its data: on a claim always, on a hostPath if it is pinned to its node."""
+    is_pinnable = (pod["metadata"]["name"], pod["spec"].get("nodeName")) == (target.replica, target.node)
+    return target.data_volume.follows_replica or (target.data_volume.outlives_pod and is_pinnable)
 
 
 def _would_recreate_pod(stateful_set: Object, target: ReplacementTarget) -> bool:

@@ -13,12 +13,13 @@ from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods.utility_pod import (
     RUN_LABEL,
     credentials_of_client,
+    mounts_data,
     utility_pod,
     utility_pod_name,
     why_not_ready,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready, uses_claim
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
@@ -78,9 +79,9 @@ class UtilityPodActivities:
             report_progress(f"waiting until pod {name} is Ready")
             await self._wait_until_ready(pod)
             trial = await self._try_volume(input, pod)
-            note = f"pod {name} on {target.node}, {target.claim} mounted"
-            if target.volume_to_leave:
-                note = f"pod {name} on {target.utility_node}, without {target.claim}"
+            note = f"pod {name} on {target.node}, {target.data_volume} mounted"
+            if not mounts_data(target):
+                note = f"pod {name} on {target.utility_node or target.node}, without {target.data_volume}"
             if target.unread_certificates and not target.is_removed:
                 note += await check_in_utility_pod(self._tools, target, name)
             if target.client_secret:
@@ -184,18 +185,28 @@ class UtilityPodActivities:
             raise PreconditionFailed(
                 f"there is a pod {name} that this replacement did not create: delete it, then start again"
             )
-        if not uses_claim(pod, input.target.claim) and not input.target.volume_to_leave:
-            raise PreconditionFailed(f"pod {name} does not mount {input.target.claim}")
+        target, sources = input.target, pod["spec"].get("volumes") or []
+        if mounts_data(target) and not any(_has_source(each, target.data_volume.source) for each in sources):
+            raise PreconditionFailed(f"pod {name} does not mount {target.data_volume}")
 
     async def _try_volume(self, input: StepInput, pod: Object) -> VolumeTrial:
         """Check the volume, and fail without a retry if the wipe would fail or would leave too little free space."""
         target = input.target
         trial = await try_volume(self._tools.cluster, target, pod, input.fence.first_run_id)
-        if target.volume_to_leave:  # the Pod has an emptyDir instead, so only its tools matter
+        if not mounts_data(target):  # the Pod has an emptyDir instead, so only its tools matter
             trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
         if refusals := [f"{check.evidence} ({check.way_out})" for check in trial.checks if _refuses(check)]:
             raise (NoProgress if target.is_removed else PreconditionFailed)("; ".join(refusals))
         return trial
+
+
+def _has_source(volume: Object, source: Object) -> bool:
+    """Whether a Pod's volume has this source, apart from fields that are empty or that the API server has added."""
+    return all(
+        volume.get(kind, {}).get(key, "") == value
+        for kind, fields in source.items()
+        for key, value in fields.items()
+    )
 
 
 def _refuses(check: Check) -> bool:

@@ -66,7 +66,8 @@ class VerificationActivities:
         if flag_of(stateful_set, target) != target.flag.original:
             problems.append(f"the flag of the template is {flag_of(stateful_set, target)!r}")
         pods = await self._tools.cluster.find(POD, target.user_cluster)
-        for pod in owned_pods(pods, stateful_set):
+        # A pod without a claim keeps `existing` where a restart could cost its data.
+        for pod in owned_pods(pods, stateful_set) if target.data_volume.follows_replica else ():
             if flag_in_pod(pod, target) != flag_of(stateful_set, target):
                 problems.append(
                     f"pod {pod['metadata']['name']} still has the flag {flag_in_pod(pod, target)!r}"

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Self, TypeVar
 from pydantic import Field
 
 from replace_etcd.models import Message
+from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 
@@ -90,7 +91,7 @@ class MemberPart(Message):
 
 
 class StatefulSetPart(Message):
-    """The StatefulSet as it was before the replacement, and the failed replica's pod and PersistentVolumeClaim."""
+    """The StatefulSet as it was before the replacement, and the failed replica's pod and volume."""
 
     service_to_widen: IfSet[str] = ""
     """The headless Service, if it must publish the addresses of pods that are not Ready during the replacement."""
@@ -107,9 +108,17 @@ class StatefulSetPart(Message):
     """A hash of the pod template apart from the flag, to detect edits by others."""
     pod_uid: str
     claim: str
+    """Empty, like `claim_uid`, if there is a `pod_volume`."""
     claim_uid: str
     claim_is_exclusive: bool = False
     """Whether the claim is ReadWriteOncePod, so that no second Pod can mount it."""
+    pod_volume: IfSet[PodVolume | None] = None
+    """The hostPath or emptyDir that has the data, if no claim has it. Code uses `data_volume` instead."""
+
+    @property
+    def data_volume(self) -> DataVolume:
+        """The volume that has the failed member's data, and what follows from its kind."""
+        return self.pod_volume or Claim(name=self.claim)
 
 
 class CredentialsPart(Message):

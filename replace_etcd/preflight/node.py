@@ -7,8 +7,9 @@ from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready,
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
-from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
+from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.joining import check_joining
@@ -20,6 +21,7 @@ from replace_etcd.preflight.pods.placement import check_readiness, look_elsewher
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_claims, way_to_new_claim
+from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_pod_volume
 
 
 async def check_node(state: PreflightState) -> None:
@@ -27,48 +29,43 @@ async def check_node(state: PreflightState) -> None:
     await run_check(state, _volume, find_certificates, find_node)
     if state.node:
         await run_check(state, check_readiness)
-    if state.node and state.joins_only and not state.node_ready and state.replica not in state.statuses:
-        await run_check(state, look_elsewhere)
-    if state.node and not state.joins_only:
+    if state.node and state.pod_volume:
+        others = () if state.joins_only else (_utility_pod, check_neighbours)
+        await run_check(state, check_pod_volume, *others)
+    elif state.node and not state.joins_only:
         await run_check(state, _utility_pod, look_elsewhere, check_eviction, check_neighbours, check_drain)
+    elif state.node and not state.node_ready and state.replica not in state.statuses:
+        await run_check(state, look_elsewhere)
     if state.findings.may_go_on and not (state.resume and state.resume.step is Phase.RESTORING):
         await run_check(state, check_joining, check_image_scripts, check_new_pod, check_claims)
+    if state.node and state.replica not in state.statuses:
+        await run_check(state, check_failed_node)
 
 
 async def _volume(state: PreflightState) -> None:
-    """Find the claim that holds etcd's data and write-ahead log, and refuse if there is no such claim."""
-    pod, container = state.as_started(state.replica), state.container
-    claims = [
-        volume["persistentVolumeClaim"]["claimName"]
-        for volume in pod["spec"].get("volumes") or []
-        if "persistentVolumeClaim" in volume
-    ]
-    for name in claims:
-        try:
-            state.data_path = data_path(pod, container, name)
-            state.log_path = log_path(pod, container, name)
-        except LogElsewhere as error:
-            reason = str(error)
-            break
-        except NotFound as error:
-            reason = str(error)
-            continue
-        claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
-        if claim is None:
-            state.findings.refuse("volume", f"there is no claim {name}", way_to_new_claim(state))
-            return
-        state.claim = claim
-        state.findings.ok("volume", f"claim {name}, data directory {state.data_path!r}")
-        await _alone(state, name)
+    """Find the volume that holds etcd's data and write-ahead log; refuse if a member cannot be replaced on it."""
+    try:
+        location = locate_data(state.as_started(state.replica), state.container)
+        must_be_of_one_replica(state.stateful_set, location)
+    except NotFound as error:
+        way_out = (
+            "replace this member by hand (docs/runbook.md): the data directory and the write-ahead log must be on one"
+            " volume, which is a claim from a volumeClaimTemplate, a hostPath or an emptyDir"
+        )
+        state.findings.refuse("volume", str(error), way_out, fatal=True)
         return
-    reason = reason if claims else "the pod mounts no claim"
-    state.findings.refuse(
-        "volume",
-        reason,
-        "replace this member by hand (docs/runbook.md): the data directory and the write-ahead log must be on one"
-        " PersistentVolumeClaim",
-        fatal=True,
-    )
+    volume, state.data_path, state.log_path = location.volume, location.data_path, location.log_path
+    if not isinstance(volume, Claim):
+        state.pod_volume = volume
+        state.findings.ok("volume", f"{volume}, data directory {state.data_path!r}")
+        return
+    claim = await state.tools.cluster.get(CLAIM, volume.name, state.namespace)
+    if claim is None:
+        state.findings.refuse("volume", f"there is no claim {volume}", way_to_new_claim(state))
+        return
+    state.claim = claim
+    state.findings.ok("volume", f"claim {volume}, data directory {state.data_path!r}")
+    await _alone(state, volume.name)
 
 
 async def _alone(state: PreflightState, claim: str) -> None:
@@ -159,7 +156,7 @@ async def _utility_pod(state: PreflightState) -> None:
     if (
         pod is not None
         and is_half_done(state)
-        and (is_of_a_run or uses_claim(pod, state.claim["metadata"]["name"]))
+        and (is_of_a_run or (state.claim and uses_claim(pod, state.claim["metadata"]["name"])))
     ):
         state.stray_utility_uid = pod["metadata"]["uid"]
         evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"

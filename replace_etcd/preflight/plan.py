@@ -68,9 +68,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         update_strategy=earlier.update_strategy if earlier and strategy == ON_DELETE else strategy,
         template_digest=template_digest(state.stateful_set, state.flag),
         pod_uid=state.pods[state.replica]["metadata"]["uid"],
-        claim=state.claim["metadata"]["name"],
-        claim_uid=state.claim["metadata"]["uid"],
-        claim_is_exclusive="ReadWriteOncePod" in state.claim["spec"]["accessModes"],
+        **_volume_fields(state),
         certificates_secret=state.certificates_secret,
         certificate_volumes=state.certificate_volumes,
         unread_certificates=state.unread_certificates,
@@ -107,6 +105,16 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         keeps_old_data=state.keeps_old_data,
         is_proved_wrong=state.is_proved_wrong,
     )
+
+
+def _volume_fields(state: PreflightState) -> dict[str, Any]:
+    if state.pod_volume:
+        return {"claim": "", "claim_uid": "", "pod_volume": state.pod_volume}
+    return {
+        "claim": state.claim["metadata"]["name"],
+        "claim_uid": state.claim["metadata"]["uid"],
+        "claim_is_exclusive": "ReadWriteOncePod" in state.claim["spec"]["accessModes"],
+    }
 
 
 def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:

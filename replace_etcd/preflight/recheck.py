@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
-from replace_etcd.kubernetes.shapes.pod_template import uses_claim
+from replace_etcd.kubernetes.pods.utility_pod import uses_data
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck_new_pod import NewPodObjects, recheck_new_pod
@@ -54,6 +54,11 @@ async def recheck_before_change(
     if temporary:
         raise NotYet(f"before the {moment.value}: {'; '.join(temporary)}")
     return health.alarms or []
+
+
+def _is_evicted(target: ReplacementTarget, moment: Moment) -> bool:
+    """Whether the failed pod is gone at this moment. A pod without a claim stays until after the removal."""
+    return moment is Moment.REMOVAL and target.data_volume.follows_replica
 
 
 def permanent_changes(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
@@ -107,7 +112,9 @@ def temporary_changes(
     """Return the deviations from the plan that may be temporary, such as an election or a missing answer."""
     changes = [_without_status(pod, answer) for pod, answer in health.silent.items()]
     # A running member with wrong data may be the leader until its eviction, when it transfers the leadership.
-    may_lead = target.is_proved_wrong and moment is Moment.EVICTION and health.followed == target.member_id
+    may_lead = (
+        target.is_proved_wrong and not _is_evicted(target, moment) and health.followed == target.member_id
+    )
     if health.statuses and health.leader is None and not may_lead:
         changes.append(f"the survivors have no leader among themselves: they follow {health.followed}")
     if health.raft_distance > CLOSE_RAFT_INDEXES:
@@ -145,7 +152,7 @@ class _ObjectRecheck:
         )
         await gather(*(self._run_check(part) for part in parts))
         if not (self.changed or self.not_yet):
-            is_evicted = self._moment is Moment.REMOVAL
+            is_evicted = _is_evicted(self._target, self._moment)
             await self._run_check(
                 recheck_new_pod(self._tools, self._target, self._read, is_evicted=is_evicted)
             )
@@ -167,6 +174,8 @@ class _ObjectRecheck:
     async def _claim(self) -> None:
         """Check that the claim has the planned UID, and is not being deleted."""
         target = self._target
+        if not target.claim:
+            return
         claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
         if claim is None or claim["metadata"]["uid"] != target.claim_uid:
             raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
@@ -192,24 +201,28 @@ class _ObjectRecheck:
             raise NotYet(f"node {target.node} is not Ready any more")
 
     async def _pods(self) -> None:
-        """Check that no survivor was recreated or is being deleted, and that no other pod uses the claim.
+        """Check that no survivor was recreated or is being deleted, and that no other pod uses the data.
 
-        Before the removal, also check that the pod that replaces the evicted pod is not scheduled.
+        Before the removal, also check that the pod that replaces the evicted pod is not scheduled, or that a pod
+        without a claim is still the pod of the plan.
         """
-        pods = self._read.pods = await self._tools.cluster.find(POD, self._target.user_cluster)
-        if self._moment is Moment.REMOVAL:
-            replica = self._target.replica
-            must_be_unscheduled(
-                next((pod for pod in pods if pod["metadata"]["name"] == replica), None), self._target
-            )
-        if wrong := [*_changed_survivors(pods, self._target), *self._other_users_of_claim(pods)]:
+        target = self._target
+        pods = self._read.pods = await self._tools.cluster.find(POD, target.user_cluster)
+        pod = next((each for each in pods if each["metadata"]["name"] == target.replica), None)
+        if _is_evicted(target, self._moment):
+            must_be_unscheduled(pod, target)
+        elif not target.data_volume.follows_replica and (
+            pod is None or pod["metadata"]["uid"] != target.pod_uid
+        ):
+            raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
+        if wrong := [*_changed_survivors(pods, target), *self._other_users_of_data(pods)]:
             raise PreconditionFailed("; ".join(wrong))
 
-    def _other_users_of_claim(self, pods: list[Object]) -> list[str]:
+    def _other_users_of_data(self, pods: list[Object]) -> list[str]:
         target = self._target
         known = (target.replica, f"{self._tools.settings.utility_name_prefix}-{target.ordinal}")
-        names = [pod["metadata"]["name"] for pod in pods if uses_claim(pod, target.claim)]
-        return [f"pod {name} uses {target.claim}" for name in names if name not in known]
+        names = [pod["metadata"]["name"] for pod in pods if uses_data(pod, target)]
+        return [f"pod {name} uses {target.data_volume}" for name in names if name not in known]
 
 
 def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[str]:

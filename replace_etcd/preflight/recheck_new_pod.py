@@ -41,19 +41,20 @@ async def recheck_new_pod(
     pods = {pod["metadata"]["name"]: pod for pod in read.pods}
     pod = pods.pop(target.replica, None)
     utility = pods.pop(utility_pod_name(target, tools.settings), None)
-    problems = [claim_problem(read.claim)]
+    problems = [claim_problem(read.claim)] if read.claim else []
     if not is_evicted:
         survivors = [pods[survivor.pod] for survivor in target.survivors]
         if pod is not None and (finalizers := lasting_finalizers(pod, survivors)):
             problems.append(
                 f"pod {target.replica} would not terminate: it has the finalizer {', '.join(finalizers)}"
             )
-    else:
+    if is_evicted or not target.data_volume.follows_replica:  # the last moment before the removal
         if name := (read.claim.get("spec") or {}).get("volumeName"):
             problems.append(volume_problem(name, read.volume))
-        if pod is None:
+        if pod is None or not is_evicted:
+            ending = [each for each in (pod, utility) if each]
             pod = new_pod(await read_stateful_set(tools, target), target.replica)
-            if refused := (await try_admission(tools.cluster, pod, [utility] if utility else [])).refused:
+            if refused := (await try_admission(tools.cluster, pod, ending)).refused:
                 problems.append(f"the new pod is not admitted: {refused}")
         if node_is_ready(read.node):
             others = list(pods.values())

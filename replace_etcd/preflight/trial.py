@@ -59,6 +59,8 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
         await _try_in_pod(state, target)
     else:
         check_image_on_node(state, target)
+    if not target.data_volume.outlives_pod:
+        return
     if request.dry_run and (contents := await _contents_in_failed_container(state)):
         state.findings.checks.append(check_files(target, contents))
         # A separate log directory was not measured: the container's paths differ from the target's.
@@ -163,7 +165,12 @@ async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | No
     unreported = replace(state, findings=Findings())
     if not unreported.node:
         await run_checks(unreported, check_node)
-    if not (unreported.claim and unreported.node and unreported.node_ready and unreported.survivors):
+    if not (
+        (unreported.claim or unreported.pod_volume)
+        and unreported.node
+        and unreported.node_ready
+        and unreported.survivors
+    ):
         return None
     target = await admit_pods(unreported, target_of(unreported))
     if not trial_pod.can_mount_volume(target):

@@ -153,10 +153,8 @@ class FailedReplicas:
         if self.request.node not in (None, target.node):
             return f"{target.replica} is on {target.node}, not on {self.request.node}"
         if not target.node_ready and not target.volume_can_move and not target.volume_to_leave:
-            return (
-                f"volume {target.claim} is bound to {target.node}, which is not Ready: bring the node back,"
-                " or start again with --new-volume"
-            )
+            bound = f"volume {target.data_volume} is bound to {target.node}, which is not Ready: bring the node back"
+            return bound if target.pod_volume else f"{bound}, or start again with --new-volume"
         return ""
 
     async def replace(self, row: FailedReplica) -> None:

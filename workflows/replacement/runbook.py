@@ -11,6 +11,7 @@ from workflows.replacement.member_removal import remove_member
 from workflows.replacement.new_volume import move_to_new_volume
 from workflows.replacement.reservation import reserve
 from workflows.replacement.run import Run
+from workflows.replacement.without_claim import remove_member_then_pod
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
@@ -19,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.old_data import OldDataActivities as OldData
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.replacement_record import RecordActivities as Record
+    from activities.replica_pod import ReplicaPodActivities as ReplicaPod
     from activities.restart import RestartActivities as Restart
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility
@@ -34,7 +36,9 @@ async def replace_member(run: Run) -> None:
         await move_to_new_volume(run)                             # removes the member, then plans again
         await reserve(run)
 
-    if run.todo.wipe:
+    if run.todo.wipe and run.target.pod_volume:                   # a hostPath or an emptyDir
+        await remove_member_then_pod(run)
+    elif run.todo.wipe:
         if run.follows_a_removal:                                 # resumed: the strict PDB comes first
             await run.step(Budget.protect_survivors)
         await run.step(Template.join_existing_on_delete)          # 3: --initial-cluster-state=existing
@@ -62,6 +66,8 @@ async def replace_member(run: Run) -> None:
     run.enter(Phase.RESTORING)
     await run.step(Template.restore_initial_cluster_state)        # 10
     await run.step(Restart.restart_replaced_pod)
+    if run.target.pod_volume:
+        await run.step(ReplicaPod.adopt_replaced_pod)             # a rollout would cost the pod its data
     await run.step(Template.restore_update_strategy)              # only now, when no pod is left to restart
     await run.step(Budget.restore_pod_disruption_budget)          # 11
     run.enter(Phase.VERIFYING)

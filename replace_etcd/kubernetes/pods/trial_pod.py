@@ -1,7 +1,7 @@
 """The trial Pod: a utility Pod without certificates, for commands before or after the utility Pod's lifetime.
 
-The preflight uses it to test the image and the wipe, and the last step uses it to delete kept old data. The claim owns
-the Pod, and `activeDeadlineSeconds` stops the Pod if the worker is killed.
+The preflight uses it to test the image and the wipe, and the last step uses it to delete kept old data. The claim or
+the node owns the Pod, and `activeDeadlineSeconds` stops the Pod if the worker is killed.
 """
 
 from collections.abc import AsyncIterator
@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 
 from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import NotStarted, NotYet
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, utility_pod, why_not_ready
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, mounts_data, utility_pod, why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
@@ -30,18 +30,21 @@ def trial_pod_name(settings: Settings) -> str:
 
 def can_mount_volume(target: ReplacementTarget) -> bool:
     """Whether a second Pod can mount the volume while the replica's pod has it mounted."""
-    return not target.claim_is_exclusive and not target.volume_to_leave
+    return not target.claim_is_exclusive and mounts_data(target)
+
+
+def owner_of_trial(claim: str, claim_uid: str, node: str, node_uid: str) -> Object:
+    """Return the owner reference of a trial Pod: the claim, or the node if the data is on no claim.
+
+    The owner is marked as the controller, so that the Pod does not block a drain.
+    """
+    kind, name, uid = ("PersistentVolumeClaim", claim, claim_uid) if claim else ("Node", node, node_uid)
+    return {"apiVersion": "v1", "kind": kind, "name": name, "uid": uid, "controller": True}
 
 
 def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
     """Return the manifest of the trial Pod, with the utility Pod's node, image, user and, if possible, volume."""
-    owner = {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "name": target.claim,
-        "uid": target.claim_uid,
-        "controller": True,  # so that the Pod does not block a drain
-    }
+    owner = owner_of_trial(target.claim, target.claim_uid, target.node, target.node_uid)
     spec = utility_pod(target, settings, RUN, 0)["spec"]
     (container,) = spec["containers"]
     volume = spec["volumes"][0] if can_mount_volume(target) else {"name": "data", "emptyDir": {}}

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.shapes.data_directory import reaches_data
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.settings import Settings
@@ -27,13 +28,23 @@ def utility_pod_name(target: ReplacementTarget, settings: Settings) -> str:
 
 
 def data_directory(target: ReplacementTarget) -> str:
-    """Return the path of the data directory in the utility Pod, which mounts the root of the claim."""
+    """Return the path of the data directory in the utility Pod, which mounts the root of the volume."""
     return DATA if target.data_path == "." else f"{DATA}/{target.data_path}"
 
 
 def log_directory(target: ReplacementTarget) -> str:
     """Return the path of etcd's WAL directory in the utility Pod; empty if the WAL is in the data directory."""
     return posixpath.normpath(f"{DATA}/{target.log_path}") if target.log_path else ""
+
+
+def mounts_data(target: ReplacementTarget) -> bool:
+    """Whether the utility Pod mounts the failed member's data. Otherwise it serves only for the snapshot."""
+    return target.data_volume.outlives_pod and not target.volume_to_leave
+
+
+def uses_data(pod: Object, target: ReplacementTarget) -> bool:
+    """Whether the pod may use the directories that the wipe empties."""
+    return reaches_data(pod, target.data_volume, [target.data_path, target.log_path], node=target.node)
 
 
 def access_in_utility_pod(target: ReplacementTarget, settings: Settings) -> EtcdctlAccess:
@@ -174,9 +185,8 @@ def _container(
 
 
 def _volumes(target: ReplacementTarget) -> list[Object]:
-    claim = {"persistentVolumeClaim": {"claimName": target.claim}}
     return [
-        {"name": "data", **({"emptyDir": {}} if target.volume_to_leave else claim)},
+        {"name": "data", **(target.data_volume.source if mounts_data(target) else {"emptyDir": {}})},
         *certificate_sources(target),
         {"name": "snapshot", "emptyDir": {}},
     ]

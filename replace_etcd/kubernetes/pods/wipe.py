@@ -166,8 +166,8 @@ def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
 
 
 def old_data_on_volume(target: ReplacementTarget) -> str:
-    """Describe where the old data is kept, for messages: the path on the volume, and the claim's name."""
-    return f"{posixpath.relpath(old_data_directory(target), DATA)} on {target.claim}"
+    """Describe where the old data is kept, for messages: the path on the volume, and the volume's name."""
+    return f"{posixpath.relpath(old_data_directory(target), DATA)} on {target.data_volume}"
 
 
 def why_not_wiped(answer: CommandResult) -> str:

@@ -1,23 +1,70 @@
-"""Locates etcd's data directory, and a separate WAL directory, on the volume of its pod; no I/O."""
+"""Finds the volume that has etcd's data directory, and the directories of the data and the WAL on it; no I/O."""
 
 import posixpath
+from dataclasses import dataclass
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index, expand, option, uses_claim
+from replace_etcd.models.data_volume import Claim, DataVolume, EmptyDir, HostPath
 
 
 class LogElsewhere(NotFound):
-    """The WAL directory is not on the same claim as the data directory."""
+    """The WAL directory is not on the same volume as the data directory."""
 
 
-def data_path(pod: Object, container_name: str, claim: str) -> str:
-    """Return the data directory as a path below the root of the claim's volume, `.` for the root itself.
+@dataclass(frozen=True)
+class DataLocation:
+    """Where a member's data is."""
 
-    Raises `NotFound` if the directory is not on the claim: it will be wiped, and only the failed member's volume may be
-    wiped.
+    volume: DataVolume
+    mount: Object
+    """The etcd container's mount of the volume."""
+    data_path: str
+    """The data directory as a path below the root of the volume, `.` for the root itself."""
+    log_path: str
+    """`--wal-dir` as a path below the root of the volume; empty if the WAL is in the data directory."""
+
+
+def locate_data(pod: Object, container_name: str) -> DataLocation:
+    """Return where the data of the pod's etcd is; raise `NotFound` with the reason if it cannot be replaced there.
+
+    The error is `LogElsewhere` if the WAL is on another volume: the wipe would miss it, and a new member does not start
+    with the WAL of an earlier member.
     """
-    return _path_on_claim(pod, container_name, claim, "data-dir")
+    container = pod["spec"]["containers"][container_index(pod["spec"], container_name)]
+    directory = data_directory_in_container(pod, container_name)
+    mount = _mount_of(container, directory)
+    if mount is None:
+        raise NotFound(
+            f"--data-dir {directory} is on no volume, so every restart of the container deletes the data: a new member"
+            " would then rejoin under its ID, without the writes that it has acknowledged"
+        )
+    volume = _volume_of(pod, mount, directory)
+    data_path = _path_on_volume(pod, container, mount, directory)
+    log_path = _log_path(pod, container, mount, volume)
+    return DataLocation(
+        volume, mount, data_path, log_path if log_path and _is_outside(log_path, data_path) else ""
+    )
+
+
+def must_be_of_one_replica(stateful_set: Object, location: DataLocation) -> None:
+    """Raise `NotFound` if the data is on a claim that the pod template names, which all replicas then share."""
+    spec, name = stateful_set["spec"], location.mount["name"]
+    templates = [each["metadata"]["name"] for each in spec.get("volumeClaimTemplates") or []]
+    volume = location.volume
+    if isinstance(volume, Claim) and name not in templates and uses_claim(spec["template"], volume.name):
+        raise NotFound(
+            f"all replicas share claim {volume}, so the utility Pod would mount the survivors' data, too"
+        )
+
+
+def data_ends_with_pod(pod: Object | None, container_name: str) -> bool:
+    """Whether the data is known to be deleted with the pod, so that a replacement cannot keep it."""
+    try:
+        return pod is not None and not locate_data(pod, container_name).volume.outlives_pod
+    except NotFound:
+        return False
 
 
 def data_directory_in_container(pod: Object, container_name: str) -> str:
@@ -26,40 +73,101 @@ def data_directory_in_container(pod: Object, container_name: str) -> str:
     return _absolute(pod, container, data_directory(container), "--data-dir")
 
 
-def log_path(pod: Object, container_name: str, claim: str) -> str:
-    """Return `--wal-dir` as a path below the root of the claim's volume; empty if it is in the data directory.
+def reaches_data(pod: Object, volume: DataVolume, paths: list[str], *, node: str) -> bool:
+    """Whether the pod may use one of these directories of the volume, which is mounted on `node`.
 
-    Raises `LogElsewhere` if it is not on the claim: the wipe would miss it, and a new member does not start with the
-    WAL of an earlier member.
+    A pod that mounts a parent directory of the node counts only if the data directory of its own etcd overlaps: members
+    may share a hostPath with a directory each, and monitoring agents mount the node's root.
+    """
+    if isinstance(volume, Claim):
+        return uses_claim(pod, volume.name)
+    if not isinstance(volume, HostPath) or pod["spec"].get("nodeName") != node:
+        return False
+    ours = [posixpath.normpath(posixpath.join(volume.path, path)) for path in paths if path]
+    mounted, of_etcd = _directories_of_node(pod)
+    return any(not _is_outside(each, own) for own in ours for each in (*mounted, *of_etcd)) or any(
+        not _is_outside(own, each) for own in ours for each in of_etcd
+    )
+
+
+def _directories_of_node(pod: Object) -> tuple[list[str], list[str]]:
+    """Return the node's directories that the pod mounts, and those in which an etcd of the pod keeps data.
+
+    A path with an unknown variable is cut off before that variable, so that it covers every possible value.
     """
     spec = pod["spec"]
-    if not option(spec["containers"][container_index(spec, container_name)], "wal-dir"):
+    roots = {
+        each["name"]: each["hostPath"]["path"] for each in spec.get("volumes") or [] if "hostPath" in each
+    }
+    mounted, of_etcd = [], []
+    for container in (*(spec.get("initContainers") or []), *spec["containers"]) if roots else ():
+        named = filter(None, (data_directory(container), option(container, "wal-dir")))
+        directories = [posixpath.normpath(_expanded(pod, container, each)) for each in named]
+        for mount in container.get("volumeMounts") or []:
+            if mount["name"] in roots:
+                mounted.append(_on_node(pod, container, mount, roots[mount["name"]], mount["mountPath"]))
+        for directory in (each for each in directories if each.startswith("/")):
+            if (inner := _mount_of(container, directory)) and inner["name"] in roots:
+                of_etcd.append(_on_node(pod, container, inner, roots[inner["name"]], directory))
+    return mounted, of_etcd
+
+
+def _on_node(pod: Object, container: Object, mount: Object, root: str, directory: str) -> str:
+    below = posixpath.relpath(directory, mount["mountPath"])
+    known, variable, _ = posixpath.join(root, _sub_path(pod, container, mount), below).partition("$")
+    return posixpath.normpath(posixpath.dirname(known) if variable else known)
+
+
+def _mount_of(container: Object, directory: str) -> Object | None:
+    """Return the innermost mount that contains the directory."""
+    mounts: list[Object] = container.get("volumeMounts") or []
+    around = [mount for mount in mounts if not _is_outside(directory, mount["mountPath"])]
+    return max(around, key=lambda each: len(posixpath.normpath(each["mountPath"])), default=None)
+
+
+def _volume_of(pod: Object, mount: Object, directory: str) -> DataVolume:
+    name = mount["name"]
+    volume: Object = next((each for each in pod["spec"].get("volumes") or [] if each["name"] == name), {})
+    if claim := volume.get("persistentVolumeClaim"):
+        return Claim(name=claim["claimName"])
+    if host := volume.get("hostPath"):
+        return HostPath(path=posixpath.normpath(host["path"]), type=host.get("type") or "")
+    if (empty := volume.get("emptyDir")) is not None:
+        in_memory = empty.get("medium") == "Memory"
+        return EmptyDir(name=name, in_memory=in_memory, size_limit=str(empty.get("sizeLimit") or ""))
+    where = f"--data-dir {directory} is on volume {name}"
+    if "ephemeral" in volume:
+        raise NotFound(
+            f"{where}, a generic ephemeral volume: only the deletion of the pod would show whether the next pod gets"
+            " a volume, and whether that volume is empty"
+        )
+    kind = next((key for key in volume if key != "name"), None)
+    if kind is None:
+        raise NotFound(f"{where}, which the pod does not have")
+    raise NotFound(
+        f"{where} of the type {kind}, of which it is not known which other pods have the same files"
+    )
+
+
+def _log_path(pod: Object, container: Object, of_data: Object, volume: DataVolume) -> str:
+    value = option(container, "wal-dir")
+    if not value:
         return ""
     try:
-        path = _path_on_claim(pod, container_name, claim, "wal-dir")
+        directory = _absolute(pod, container, value, "--wal-dir")
+        mount = _mount_of(container, directory)
+        if mount is not None and mount["name"] == of_data["name"]:
+            return _path_on_volume(pod, container, mount, directory)
     except NotFound as error:
         raise LogElsewhere(str(error)) from error
-    return path if _is_outside(path, data_path(pod, container_name, claim)) else ""
+    raise LogElsewhere(f"--wal-dir {directory} is not on the volume of the data directory, {volume}")
 
 
-def _path_on_claim(pod: Object, container_name: str, claim: str, name: str) -> str:
-    spec = pod["spec"]
-    container = spec["containers"][container_index(spec, container_name)]
-    value = data_directory(container) if name == "data-dir" else option(container, name)
-    directory = _absolute(pod, container, value, f"--{name}")
-    volumes = {
-        v["name"] for v in spec["volumes"] if v.get("persistentVolumeClaim", {}).get("claimName") == claim
-    }
-    mounts = [
-        mount
-        for mount in container.get("volumeMounts") or []
-        if not _is_outside(directory, mount["mountPath"])
-    ]
-    mount = max(mounts, key=lambda each: len(posixpath.normpath(each["mountPath"])), default=None)
-    if mount is None or mount["name"] not in volumes:
-        raise NotFound(f"--{name} {directory} is not on the claim {claim}")
-    below = posixpath.relpath(directory, mount["mountPath"])
-    return posixpath.normpath(posixpath.join(_sub_path(pod, container, mount), below))
+def _path_on_volume(pod: Object, container: Object, mount: Object, directory: str) -> str:
+    path = _sub_path(pod, container, mount)
+    if "$" in path:
+        raise NotFound(f"subPathExpr {path!r} of the mount {mount['mountPath']} has an unknown variable")
+    return posixpath.normpath(posixpath.join(path, posixpath.relpath(directory, mount["mountPath"])))
 
 
 def _absolute(pod: Object, container: Object, value: str | None, name: str) -> str:
@@ -71,11 +179,9 @@ def _absolute(pod: Object, container: Object, value: str | None, name: str) -> s
 
 
 def _sub_path(pod: Object, container: Object, mount: Object) -> str:
-    value = mount.get("subPathExpr") or mount.get("subPath") or "."
-    path = _expanded(pod, container, value) if "subPathExpr" in mount else str(value)
-    if "$" in path:
-        raise NotFound(f"subPathExpr {value!r} of the mount {mount['mountPath']} has an unknown variable")
-    return path
+    if expression := mount.get("subPathExpr"):
+        return _expanded(pod, container, expression)
+    return str(mount.get("subPath") or ".")
 
 
 def _expanded(pod: Object, container: Object, text: str) -> str:
@@ -84,4 +190,4 @@ def _expanded(pod: Object, container: Object, text: str) -> str:
 
 
 def _is_outside(path: str, directory: str) -> bool:
-    return posixpath.relpath(path, posixpath.normpath(directory)).startswith("..")
+    return posixpath.relpath(path, posixpath.normpath(directory)).partition("/")[0] == ".."

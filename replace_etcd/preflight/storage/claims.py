@@ -21,9 +21,10 @@ NAME = "volume of the new pod"
 
 async def check_claims(state: PreflightState) -> None:
     """Check that the new pod can mount its claims. This check runs last, because its remedy removes the member."""
+    if state.claim or state.pod_volume:
+        await _check_other_claims(state)
     if not state.claim:
         return
-    await _check_other_claims(state)
     metadata, bound = state.claim["metadata"], state.claim["spec"].get("volumeName")
     is_deleted = bool(metadata.get("deletionTimestamp"))
     if metadata["uid"] == claim_being_left(state) or (state.volume_to_leave and not is_deleted):
@@ -82,7 +83,7 @@ async def _check_other_claims(state: PreflightState) -> None:
     templates = state.stateful_set["spec"].get("volumeClaimTemplates") or []
     created = {f"{each['metadata']['name']}-{state.replica}" for each in templates}
     for name in claims_of(new_pod(state.stateful_set, state.replica)):
-        if name == state.claim["metadata"]["name"]:
+        if state.claim and name == state.claim["metadata"]["name"]:
             continue
         claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
         if claim is None and name not in created:

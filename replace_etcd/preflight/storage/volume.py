@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     why_not_wiped,
     wipe_command,
 )
+from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
@@ -86,7 +87,7 @@ def read_contents(answer: CommandResult, root: str) -> VolumeContents:
 
 
 def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
-    evidence = f"the data directory on {target.claim} cannot be emptied: {why_not_wiped(answer)}"
+    evidence = f"the data directory on {target.data_volume} cannot be emptied: {why_not_wiped(answer)}"
     ways_out = {
         TOOL_IS_MISSING: ANOTHER_IMAGE,
         NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
@@ -97,20 +98,31 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
 
 def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
     """Report a successful trial, but refuse if etcd's data is outside the directory that would be wiped."""
-    if contents.elsewhere.count and not target.is_removed:
+    # Beside the data directory, a hostPath may have the data of other members.
+    if contents.elsewhere.count and not target.is_removed and not isinstance(target.data_volume, HostPath):
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
         way_out = "set --data-dir to the directory that etcd uses, or move that data off the volume"
         return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
     return Check.of(
-        WIPE, Verdict.OK, f"the utility Pod's user can empty the data directory on {target.claim}"
+        WIPE, Verdict.OK, f"the utility Pod's user can empty the data directory on {target.data_volume}"
     )
 
 
 def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
-    """Warn about files in the data directory that do not belong to etcd, because the wipe deletes them too."""
+    """Warn about files in the data directory that do not belong to etcd, because the wipe deletes them too.
+
+    On a hostPath they are refused: they may belong to the node, or to a member whose pod is not on the node now.
+    """
     if not contents.deleted.count:
         return Check.of(FILES, Verdict.OK, "the data directory has only etcd's files")
-    evidence = f"these files will be deleted with the old data on {target.claim}: {contents.deleted}"
+    if isinstance(target.data_volume, HostPath):
+        evidence = (
+            f"the wipe would delete these files of {target.node} in {target.data_volume}: {contents.deleted}"
+        )
+        return Check.of(
+            FILES, Verdict.REFUSE, evidence, "move them out of the data directory, then start again"
+        )
+    evidence = f"these files will be deleted with the old data on {target.data_volume}: {contents.deleted}"
     return Check.of(
         FILES, Verdict.WARN, evidence, "copy the files that you need before the member is removed"
     )
@@ -126,16 +138,17 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     needed = target.database_bytes + BESIDE_THE_DATABASE
     when = "beside the old data, which is kept" if keeps else "after the wipe"
     evidence = (
-        f"{target.claim} has {size_in_words(room)} of {size_in_words(contents.size)} free {when}; the new member needs"
-        f" {size_in_words(needed)} for a database of {size_in_words(target.database_bytes)} and its log"
+        f"{target.data_volume} has {size_in_words(room)} of {size_in_words(contents.size)} free {when}; the new"
+        f" member needs {size_in_words(needed)} for a database of {size_in_words(target.database_bytes)} and its log"
     )
     inodes = INODES if contents.free_inodes is None else contents.free_inodes
     inodes += 0 if keeps else contents.freed_inodes
     if room >= needed and inodes >= INODES:
         return Check.of(ROOM, Verdict.OK, evidence)
     if inodes < INODES:
-        evidence = f"{target.claim} has {inodes} free inodes {when}; the new member needs {INODES}"
+        evidence = f"{target.data_volume} has {inodes} free inodes {when}; the new member needs {INODES}"
     if contents.staying.count:
         evidence += f"; these files stay on the volume: {contents.staying}"
-    way_out = f"expand claim {target.claim}, or move other files off the volume, then start again"
+    expand = f"expand claim {target.claim}, or " if target.claim else ""
+    way_out = f"{expand}move other files off the volume, then start again"
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)

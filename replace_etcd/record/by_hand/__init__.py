@@ -19,6 +19,7 @@ from replace_etcd.record.by_hand.shell import (
     remark,
 )
 from replace_etcd.record.by_hand.steps import take_over
+from replace_etcd.record.by_hand.without_claim import CompletionByImageWithoutClaim, CompletionWithoutClaim
 from replace_etcd.settings import Settings
 
 NEVER = (
@@ -97,7 +98,11 @@ def _state(record: Record) -> str:
 
 
 def _completion(target: ReplacementTarget | None) -> type[Completion]:
-    """Choose the steps after the removal, by who adds the new member."""
+    """Choose the steps after the removal, by who adds the new member and by the kind of volume."""
+    if target is not None and not target.data_volume.follows_replica:
+        return (
+            CompletionWithoutClaim if target.joining.workflow_adds_member else CompletionByImageWithoutClaim
+        )
     return Completion if target is None or target.joining.workflow_adds_member else CompletionByImage
 
 
@@ -114,12 +119,13 @@ def _steps(record: Record, settings: Settings) -> list[Step]:
 
 def _roll_back(steps: Rollback) -> list[Step]:
     """Return the steps of a rollback, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
+    may_have_existing = steps.target.joining.edits_flag and steps.target.data_volume.follows_replica
     return [
         *steps.begin(),
         steps.check_member_is_listed(),
         *steps.budget(),
         steps.restore_template(),
-        *([steps.restore_pod()] if steps.target.joining.edits_flag else []),
+        *([steps.restore_pod()] if may_have_existing else []),
         steps.delete_utility_pod(),
         steps.free_node(),
         *steps.restore_service(),

@@ -68,23 +68,33 @@ class Completion(Steps):
 
     def check_edit(self) -> Step:
         """Return the step that sets `existing` and `OnDelete` again, in case somebody reverted them."""
-        flag = self.target.flag
-        commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)])]
-        if self.has_flag:
-            edit = self.patch_template([tested(flag.path, flag.original), replaced(flag.path, flag.existing)])
-            commands += self.make_copy()
-            commands.append(f'[ "$(flag)" = {as_printed(flag.existing)} ] ||\n  {edit}')
+        existing = as_printed(self.target.flag.existing)
         delete = f"{self.kubectl} delete pod {self.replica} --ignore-not-found --grace-period=3"
-        commands.append("wait_until observed")
-        commands.append(f'[ "$(flag_in {self.replica})" = {as_printed(flag.existing)} ] || {delete}')
-        if service := self.target.service_to_widen:  # otherwise the survivors cannot resolve the new member
-            names_all = f"field service {quote(service)} '{{.spec.{ALL_PODS}}}'"
-            commands.append(f'[ "$({names_all})" = true ] ||\n  {widen_by_kubectl(self.target)}')
+        commands = [
+            self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)]),
+            *self._set_existing(),
+            "wait_until observed",
+            f'[ "$(flag_in {self.replica})" = {existing} ] || {delete}',
+            *self._widen_service(),
+        ]
         return Step(
             f"Make sure that updateStrategy is OnDelete, and the flag existing, also in pod {self.target.replica}.",
             commands,
             needs_editable_objects=True,
         )
+
+    def _set_existing(self) -> list[str]:
+        flag = self.target.flag
+        if not self.has_flag:
+            return []
+        edit = self.patch_template([tested(flag.path, flag.original), replaced(flag.path, flag.existing)])
+        return [*self.make_copy(), f'[ "$(flag)" = {as_printed(flag.existing)} ] ||\n  {edit}']
+
+    def _widen_service(self) -> list[str]:
+        """Return the command without which the survivors cannot resolve the new member, if there is one."""
+        service = self.target.service_to_widen
+        names_all = f"field service {quote(service)} '{{.spec.{ALL_PODS}}}'"
+        return [f'[ "$({names_all})" = true ] ||\n  {widen_by_kubectl(self.target)}'] if service else []
 
     def remove(self) -> Step:
         """Return the step that removes the old member by its ID. A lookup by name could find the new member."""
@@ -170,22 +180,28 @@ class Completion(Steps):
 
     def _free_volume(self) -> Step:
         target = self.target
-        node, holder = quote(target.node), quote(f"{HOLDER_PREFIX}{target.user_cluster}=cordoned")
         manifest = utility_pod(target, self.settings, self.record.first_run_id, self.record.generation)
         delete = f"{self.kubectl} delete pod --ignore-not-found"
         return Step(
             f"Cordon {target.node}, mount the old member's volume in a utility Pod, and delete {target.replica}.",
             [
-                f"kubectl cordon {node}",
-                f"kubectl annotate node {node} {holder} --overwrite",
+                *self._cordon(),
                 f"{delete} {self.utility} --grace-period=1",
                 fed(f"{self.kubectl} apply", manifest),
-                f"{delete} {self.replica} --grace-period=3",
+                *self._delete_replica(),
                 f"{self.kubectl} wait --for=condition=Ready pod/{self.utility} --timeout=180s",
             ],
             explanation=f"{UNLESS_LISTED} {target.replica} is re-created at once, and stays Pending.",
             only_if="absent",
         )
+
+    def _cordon(self) -> list[str]:
+        target = self.target
+        node, holder = quote(target.node), quote(f"{HOLDER_PREFIX}{target.user_cluster}=cordoned")
+        return [f"kubectl cordon {node}", f"kubectl annotate node {node} {holder} --overwrite"]
+
+    def _delete_replica(self) -> list[str]:
+        return [f"{self.kubectl} delete pod --ignore-not-found {self.replica} --grace-period=3"]
 
     def _wipe(self) -> Step:
         """Run the activity's wipe script. The inode is read before the member list, so it cannot be a new member's."""
@@ -205,7 +221,10 @@ class Completion(Steps):
             f"""node=$(field pod {self.replica} '{{.spec.nodeName}}') && [ -z "$node" ]""",
             in_pod(Mode.WIPE, "INODE"),
         ]
-        why = f"the data directory on {target.claim} was not emptied: see above, or {target.replica} may be using it"
+        why = (
+            f"the data directory on {target.data_volume} was not emptied: see above, or {target.replica} may be"
+            " using it"
+        )
         kept = f" The old data is moved to {old_data_on_volume(target)}." if target.keeps_old_data else ""
         return Step(
             f"Empty the data directory, {data_directory(target)} in the utility Pod.",
@@ -279,10 +298,10 @@ class Completion(Steps):
                     "wait_until observed",
                 ],
             ),
-            self._restart_pods(),
+            *self._restart_pods(),
         ]
 
-    def _restart_pods(self) -> Step:
+    def _restart_pods(self) -> list[Step]:
         existing = as_printed(self.target.flag.existing)
         restart = (
             f'restart() (\n[ "$(flag_in "$1")" = {existing} ] || exit 0\nwait_until healthy\n'
@@ -294,11 +313,12 @@ class Completion(Steps):
         calls = [
             command_line(["restart", pod, next_leader.get(pod, first.member_id)]) for pod in pods(self.target)
         ]
-        return Step(
+        step = Step(
             "Restart each pod that still has the flag existing, one at a time; normally only the replaced pod.",
             [restart, *calls],
             explanation="Leadership is moved away first; `not the leader` is no error here.",
         )
+        return [step]
 
     def restore_strategy(self) -> Step:
         """Return the step that restores the update strategy. It comes last, when a rollout would restart no pod."""

@@ -25,13 +25,19 @@ class Rollback(Steps):
             f'for pod in {survivors}; do [ "$(flag_in "$pod")" != {as_printed(flag.existing)} ]'
             f" || stop {quote(why)}; done"
         )
+        # Without a claim, a survivor may have kept `existing` from its own replacement.
+        guards = [guard] if target.data_volume.follows_replica else []
         if not self.has_flag:
             return Step("Restore the update strategy.", self._restore_strategy(), needs_editable_objects=True)
         restore = [tested(flag.path, flag.existing), replaced(flag.path, flag.original)]
         patch = self.patch_template([*restore, replaced("/spec/updateStrategy", ON_DELETE)])
         return Step(
             "Restore the flag, and then the update strategy.",
-            [guard, f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}', *self._restore_strategy()],
+            [
+                *guards,
+                f'[ "$(flag)" = {as_printed(flag.original)} ] ||\n  {patch}',
+                *self._restore_strategy(),
+            ],
             explanation=f"Afterwards the flag is {flag.original}, and the update strategy {target.update_strategy}.",
             needs_editable_objects=True,
         )

@@ -1,0 +1,134 @@
+"""The steps for a replica whose data is on a hostPath or in an emptyDir, and so does not follow its pod.
+
+The failed pod stays until its member is removed, and the template gets `existing` only then: an earlier pod could start
+without the data, and its member would rejoin without its votes. For the same reason no rollout may restart the new pod.
+"""
+
+from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.etcd.removal import is_listed, must_leave_no_member
+from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.etcd.template import StatefulSetTemplate
+from replace_etcd.kubernetes.edits.cordon import keep_cordoned
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, selected_hostname, unpin_when_created
+from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced, tested
+from replace_etcd.kubernetes.edits.stateful_set import (
+    flag_in_pod,
+    has_other_revision,
+    pods_of,
+    read_stateful_set,
+)
+from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.record.fence import fenced
+from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.step import step
+from replace_etcd.toolbox import Toolbox
+
+REVISION = "/metadata/labels/controller-revision-hash"
+
+
+class ReplicaPodActivities:
+    """Steps that act on the pod of a replica without a claim."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        self._tools = tools
+        self._survivors = Survivors(tools)
+        self._template = StatefulSetTemplate(tools)
+
+    @step("set updateStrategy to OnDelete", attempt=90, total=400, undo=("restore_flag_and_strategy",))
+    async def stop_rollouts(self, input: StepInput) -> StepResult:
+        """Set the update strategy to `OnDelete`, and leave the flag as it is. Done if the strategy is set.
+
+        A headless Service that names only Ready pods names all pods from now on.
+        """
+        target = input.target
+
+        def decide(found: Object) -> Patch:
+            strategy = found["spec"]["updateStrategy"]
+            if strategy not in (target.update_strategy, ON_DELETE):
+                raise PreconditionFailed(
+                    f"somebody else edits the StatefulSet: the updateStrategy is {strategy}"
+                )
+            return [] if strategy == ON_DELETE else [replaced("/spec/updateStrategy", ON_DELETE)]
+
+        async with fenced(self._tools, input, defer=True) as attempt:
+            await self._template.edit(attempt, target, decide)
+            await publish_all_pods(self._tools, attempt, target)
+        return StepResult(note="OnDelete")
+
+    @step("re-create pod {target.replica} on {target.node}", attempt=300, total=900, waits=True)
+    async def recreate_failed_pod(self, input: StepInput) -> StepResult:
+        """Delete the removed member's pod, and leave a pod with `existing` that waits for the cordoned node.
+
+        Idempotent: done if the replica has such a pod, other than the pod of the plan. Raises `PreconditionFailed` if a
+        member with this name or peer URL is listed, because the deletion may destroy that member's data.
+        """
+        target = input.target
+        async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+            await keep_cordoned(self._tools, attempt, target)
+            pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
+            if pod is None or _is_successor(pod, target):
+                pod = await unpin_when_created(self._tools, attempt, target)
+            if not _is_successor(pod, target):
+                await self._must_have_no_member(target, pod)
+                grace = self._tools.settings.eviction_grace_seconds
+                await recreate_on_node(self._tools, attempt, target, pod, grace=grace)
+                pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
+        if pod is None or not _is_successor(pod, target):
+            raise NotYet(
+                f"somebody reverted the edit of the StatefulSet before it created pod {target.replica}"
+            )
+        return StepResult(note=f"pod {target.replica}, uid {pod['metadata']['uid']}, waits for {target.node}")
+
+    async def _must_have_no_member(self, target: ReplacementTarget, pod: Object) -> None:
+        """A member that somebody added and that has never started is allowed, unless the pod may be joining as it."""
+        members = await self._survivors.members(target)
+        must_leave_no_member(members, target)
+        may_join = flag_in_pod(pod, target) == target.flag.existing and container_runs(pod, target.container)
+        if may_join and is_listed(members, target.added_member_id):
+            raise NotYet(
+                f"pod {target.replica} may be joining as member {target.added_member_id}, so it was not deleted"
+            )
+
+    @step("label pod {target.replica} with the template's revision", attempt=150, total=900)
+    async def adopt_replaced_pod(self, input: StepInput) -> LeftInPlace:
+        """Label the new pod with the restored template's revision, so that the original strategy does not restart it.
+
+        The pod differs from that template only by the node selector and the flag. That is certain only if a survivor
+        has the template's revision, too; otherwise the pod keeps its label. Idempotent: done if the pod has the label.
+        """
+        target = input.target
+        async with (
+            fenced(self._tools, input) as attempt,
+            guarded_edit(self._tools, attempt, target, flag=False),
+        ):
+            pod = await unpin_when_created(self._tools, attempt, target)
+            stateful_set = await read_stateful_set(self._tools, target)
+            revision = stateful_set["status"]["updateRevision"]
+            pods = await pods_of(self._tools, stateful_set)
+            if all(has_other_revision(each, stateful_set) for each in pods):
+                left = (
+                    f"no pod has the template's revision, and the data is in {target.data_volume}: each pod that a"
+                    " rollout re-creates may start without its data, and then needs a replacement before the next pod"
+                )
+                return LeftInPlace(note=left, left=[left])
+
+            def decide(found: Object | None) -> Patch:
+                if found is None or not has_other_revision(found, stateful_set):
+                    return []
+                return [tested("/metadata/uid", pod["metadata"]["uid"]), replaced(REVISION, revision)]
+
+            await guarded_patch(self._tools, attempt, POD, target.replica, target.user_cluster, change=decide)
+        return LeftInPlace(note=revision)
+
+
+def _is_successor(pod: Object, target: ReplacementTarget) -> bool:
+    """Whether the pod was created since the plan, for the target's node, and with the flag that a new member needs."""
+    return (
+        pod["metadata"]["uid"] != target.pod_uid
+        and selected_hostname(pod) == target.node_hostname
+        and flag_in_pod(pod, target) == target.flag.existing
+    )

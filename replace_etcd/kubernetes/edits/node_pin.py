@@ -1,0 +1,128 @@
+"""Re-creates the replica's pod on the same node, for data that is not on a claim.
+
+Nothing else ties such a pod to its node. On another node it would start before its member is added, or on a hostPath
+that has the data of an earlier member. So the pod template selects the node by its hostname label, but only while the
+StatefulSet controller creates that pod: a survivor that is re-created in these seconds gets the selector, too.
+"""
+
+from replace_etcd.cluster import NODE, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch
+from replace_etcd.kubernetes.edits.stateful_set import must_match_target, pods_of, stateful_set_name
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+PINNED = "replace-etcd/pinned-to"
+"""The annotation of a pod template, and of its pods, whose node selector for the hostname was set by replace-etcd."""
+CREATED_SECONDS = 90.0
+OBSERVED_SECONDS = 30.0
+
+
+def is_pinned(pod_or_template: Object) -> bool:
+    """Whether replace-etcd has added a node selector to the pod or the pod template."""
+    return PINNED in (pod_or_template["metadata"].get("annotations") or {})
+
+
+def selected_hostname(pod_or_template: Object) -> str:
+    """Return the hostname in the node selector; empty if there is none."""
+    return str((pod_or_template["spec"].get("nodeSelector") or {}).get(HOSTNAME, ""))
+
+
+def pinning(stateful_set: Object, hostname: str) -> Patch:
+    """Return the patch that makes the template select the node; empty if the template has a hostname of its own."""
+    template = stateful_set["spec"]["template"]
+    selected = selected_hostname(template)
+    if selected == hostname or (selected and not is_pinned(template)):
+        return []
+    return _with(template, {PINNED: hostname}, {HOSTNAME: hostname})
+
+
+def unpinning(stateful_set: Object) -> Patch:
+    """Return the patch that undoes `pinning`."""
+    template = stateful_set["spec"]["template"]
+    return _with(template, {PINNED: None}, {HOSTNAME: None}) if is_pinned(template) else []
+
+
+def _with(template: Object, annotations: Object, selector: Object) -> Patch:
+    """Return the patch that merges these keys into the template, with `OnDelete`; None removes a key."""
+    operations = [added("/spec/updateStrategy", ON_DELETE)]
+    for part, field, keys in (("metadata", "annotations", annotations), ("spec", "nodeSelector", selector)):
+        merged = {**(template[part].get(field) or {}), **keys}
+        kept = {key: value for key, value in merged.items() if value is not None}
+        path = f"/spec/template/{part}/{field}"
+        operations.append(added(path, kept) if kept else {"op": "remove", "path": path})
+    return operations
+
+
+async def recreate_on_node(
+    tools: Toolbox, permit: ChangePermit, target: ReplacementTarget, pod: Object, *, grace: int | None = None
+) -> None:
+    """Delete the replica's pod by UID, and wait until its successor exists, which only the target's node can run."""
+    await _edit(tools, permit, target, target.node_hostname)
+    await permit.check_before_change()
+    await tools.cluster.delete(
+        POD, target.replica, target.user_cluster, uid=pod["metadata"]["uid"], grace=grace
+    )
+    permit.settled()
+    await unpin_when_created(tools, permit, target)
+
+
+async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> Object:
+    """Wait until the replica has a pod that is not terminating, restore the template, and return that pod.
+
+    Raises `NotYet` on a timeout. The selector then stays for the pod that is still to be created, unless the node has
+    failed: the pod would never be scheduled.
+    """
+    report_progress(f"waiting until the StatefulSet has created pod {target.replica}")
+    try:
+        pod = await tools.cluster.wait_for(
+            POD,
+            target.replica,
+            target.user_cluster,
+            lambda found: found is not None and "deletionTimestamp" not in found["metadata"],
+            seconds=CREATED_SECONDS,
+        )
+    except NotYet as error:
+        node = await tools.cluster.get(NODE, target.node)
+        if node is not None and node_is_ready(node):
+            stays = f"until then the pod template may select {target.node}, so do not delete a survivor's pod"
+            raise NotYet(f"pod {target.replica} is not re-created yet: {error}; {stays}") from error
+        await _edit(tools, permit, target, None)
+        raise NotYet(f"pod {target.replica} is not re-created, and {target.node} is not Ready") from error
+    stateful_set = await _edit(tools, permit, target, None)
+    for other in await pods_of(tools, stateful_set):
+        name = other["metadata"]["name"]
+        if name != target.replica and is_pinned(other) and not other["spec"].get("nodeName"):
+            await permit.check_before_change()
+            await tools.cluster.delete(POD, name, target.user_cluster, uid=other["metadata"]["uid"])
+            permit.settled()
+    return pod or {}
+
+
+async def _edit(
+    tools: Toolbox, permit: ChangePermit, target: ReplacementTarget, hostname: str | None
+) -> Object:
+    """Pin the template to the hostname, or unpin it; return the StatefulSet once its controller has observed that."""
+
+    def decide(found: Object | None) -> Patch:
+        stateful_set = must_match_target(found, target)
+        return pinning(stateful_set, hostname) if hostname else unpinning(stateful_set)
+
+    name, namespace = stateful_set_name(target), target.user_cluster
+    edited = must_match_target(
+        await guarded_patch(tools, permit, STATEFUL_SET, name, namespace, change=decide), target
+    )
+    generation = edited["metadata"]["generation"]
+    observed = await tools.cluster.wait_for(
+        STATEFUL_SET,
+        name,
+        namespace,
+        lambda found: found is not None and found["status"].get("observedGeneration", 0) >= generation,
+        seconds=OBSERVED_SECONDS,
+        after=edited,
+    )
+    return must_match_target(observed, target)
