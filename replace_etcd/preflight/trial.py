@@ -68,7 +68,10 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
             state.findings.checks.append(check_room(target, contents))
     if not target.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
         who = "a start" if request.dry_run else "the utility Pod"
-        evidence = f"not listed yet: {who} lists them before the member is removed, and the wipe deletes them"
+        then = (
+            "the wipe deletes them" if target.data_volume.follows_replica else "any such file stops the run"
+        )
+        evidence = f"not listed yet: {who} lists them before the member is removed, and {then}"
         report = (
             state.findings.warn if request.require_approval and not request.dry_run else state.findings.ok
         )
