@@ -32,6 +32,7 @@ from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.preflight import PreflightActivities
 from activities.replacement_record import RecordActivities
 from activities.replacement_runs import ReplacementRunActivities
+from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities
 from activities.runs import RunActivities
 from activities.snapshot import SnapshotActivities
@@ -74,6 +75,7 @@ STEPS = (
     DataDirectoryActivities,
     OldDataActivities,
     VolumeClaimActivities,
+    ReplicaPodActivities,
     RestartActivities,
     VerificationActivities,
     SnapshotActivities,

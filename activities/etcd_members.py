@@ -35,7 +35,13 @@ from replace_etcd.etcd.joining import (
 from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
-from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, Survivors, container_runs, pods_of_survivors
+from replace_etcd.etcd.survivors import (
+    GONE_PROBE_SECONDS,
+    LAST_PROBE_SECONDS,
+    Survivors,
+    container_runs,
+    pods_of_survivors,
+)
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, stateful_set_name
@@ -172,9 +178,12 @@ class EtcdMemberActivities:
         """
         await ensure_flag_copy(self._tools, attempt, target)
         # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
+        # A pod without a claim still runs, and its member answers if it is replaced for wrong data.
+        is_evicted = target.data_volume.follows_replica
+        probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
         alarms, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
-            self._survivors.must_be_silent(target, seconds=GONE_PROBE_SECONDS),
+            probe(target, seconds=GONE_PROBE_SECONDS if is_evicted else LAST_PROBE_SECONDS),
         )
         return bool(alarms)
 

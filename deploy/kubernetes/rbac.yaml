@@ -189,7 +189,7 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list, watch, create, delete]
+    verbs: [get, list, watch, create, delete, patch]  # patch: only for data on a hostPath or in an emptyDir
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]

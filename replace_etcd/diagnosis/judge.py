@@ -16,6 +16,7 @@ from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
@@ -128,6 +129,10 @@ def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDia
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
     cure = worst.cause.cure
     conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause, CONCLUSIONS[cure])
+    if worst.cause is Cause.UNKNOWN_ERROR and any(
+        data_ends_with_pod(each.pod, each.container) for each in evidence.members if each.name == worst.pod
+    ):
+        conclusion = "A replacement may cure this; the old data is deleted with the pod."
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so the failed members can be replaced one at a time."
     summary = " ".join([*_sentences(failed), f"The other {_number(healthy)} are healthy.", conclusion])

@@ -11,6 +11,7 @@ from typing import Any
 
 from replace_etcd.cluster import Object, Patch
 
+LOSES_DATA = "a pod that is re-created may start without its data, and its member then needs a replacement"
 _ON_DELETE: Object = {"type": "OnDelete"}
 
 
@@ -94,11 +95,22 @@ def set_strategy(namespace: str, name: str, strategy: Object) -> str:
     return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])
 
 
+def is_without_claims(stateful_set: Object) -> bool:
+    """Whether the data can only be on a hostPath or in an emptyDir, so that no advice may delete a member's pod."""
+    spec = stateful_set["spec"]
+    volumes = spec.get("template", {}).get("spec", {}).get("volumes") or []
+    return not spec.get("volumeClaimTemplates") and any(
+        "hostPath" in one or "emptyDir" in one for one in volumes
+    )
+
+
 def afterwards(stateful_set: Object) -> str:
     """Return the reminder to restore the update strategy after a template edit; empty if it was `OnDelete` already."""
     strategy = stateful_set["spec"].get("updateStrategy", _ON_DELETE)
     if strategy == _ON_DELETE:
         return ""
+    if is_without_claims(stateful_set):
+        return f"then keep updateStrategy OnDelete: {LOSES_DATA}"
     return f"then set updateStrategy back to {strategy['type']} once every member is healthy"
 
 

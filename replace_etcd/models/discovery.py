@@ -8,6 +8,7 @@ from pydantic import Field
 from replace_etcd.models import Input, Message
 from replace_etcd.models.request import Namespace
 from replace_etcd.models.steps import StepResult
+from replace_etcd.models.target import IfSet
 from replace_etcd.models.variants import Joining, joining_for
 
 WORKFLOW_TYPE = "DiscoverEtcd"
@@ -42,6 +43,8 @@ class DataDirectory(Message):
     claim_template: str
     mount: str
     path_on_volume: str
+    volume: IfSet[str] = ""
+    """The hostPath or emptyDir that has the data; `claim_template` is then empty."""
 
 
 class HostedEtcd(Message):

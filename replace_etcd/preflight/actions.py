@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
@@ -23,10 +24,8 @@ def actions_of(request: ReplacementRequest, target: ReplacementTarget) -> list[s
     objects = _with_edits(request, target) if target.edit_policy.allows_edits else _without_edits(target)
     if target.volume_to_leave:
         return _with_new_volume(target, objects)
-    directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
-    emptying = f"empty etcd's directory ({directories}) on {target.claim}"
-    if target.keeps_old_data:
-        emptying = f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
+    if not target.data_volume.follows_replica:
+        return _without_claim(target)
     actions = [
         *objects.edit,
         f"cordon node {target.node}",
@@ -34,17 +33,59 @@ def actions_of(request: ReplacementRequest, target: ReplacementTarget) -> list[s
         *objects.evict,
         f"drain the rest of {target.node}" if target.drain_mode == DrainMode.NODE else "",
         _removal(target),
-        f"{emptying}, then delete the utility Pod",
-        *target.joining.describe_joining(
-            replica=target.replica,
-            member=target.member_name,
-            node=target.node,
-            as_learner=target.join_as_learner,
-        ),
+        f"{_emptying(target)}, then delete the utility Pod",
+        *_joining(target),
         *objects.restore,
         _deletion_of_old_data(target) if target.keeps_old_data else "",
     ]
     return [action for action in actions if action]
+
+
+def _without_claim(target: ReplacementTarget) -> list[str]:
+    """Return the actions for data on a hostPath or in an emptyDir: the pod is deleted only after the removal."""
+    volume, flag, replica, node = target.data_volume, target.flag, target.replica, target.node
+    pdb = f"PodDisruptionBudget {target.user_cluster}/{target.pdb}"
+    patch = f"patch StatefulSet {target.user_cluster}/{stateful_set_name(target)}"
+    widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
+    has_flag, stays = flag.original != flag.existing, volume.outlives_pod
+    restart = (
+        f"restart {replica} on {node}" if stays else f"{replica} is not restarted, and keeps {flag.existing}"
+    )
+    actions = [
+        f"back up {pdb}, and admit no eviction until the end"
+        if target.pdb_uid
+        else f"create a temporary {pdb}",
+        f"{patch}: updateStrategy OnDelete",
+        widen if target.service_to_widen else "",
+        f"cordon node {node}",
+        f"create the utility Pod on {node}, {f'with {volume}' if stays else 'for the snapshot'}",
+        f"check that {replica} still fails",
+        _removal(target),
+        f"{patch}: {flag.original} -> {flag.existing}" if has_flag else "",
+        f"delete pod {replica} ({target.pod_uid}){'' if stays else f' with its {volume}'}; the template selects {node}"
+        " until the next pod is created",
+        f"{_emptying(target)}, then delete the utility Pod" if stays else "delete the utility Pod",
+        *_joining(target),
+        f"restore {flag.original}; {restart}" if has_flag else "",
+        f"label {replica} with the template's revision, and restore updateStrategy"
+        f" {target.update_strategy.get('type', '')} unless that restarts a pod",
+        f"{'restore' if target.pdb_uid else 'delete'} {pdb}, verify the result",
+        _deletion_of_old_data(target) if target.keeps_old_data else "",
+    ]
+    return [action for action in actions if action]
+
+
+def _emptying(target: ReplacementTarget) -> str:
+    directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
+    if target.keeps_old_data:
+        return f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
+    return f"empty etcd's directory ({directories}) on {target.data_volume}"
+
+
+def _joining(target: ReplacementTarget) -> list[str]:
+    return target.joining.describe_joining(
+        replica=target.replica, member=target.member_name, node=target.node, as_learner=target.join_as_learner
+    )
 
 
 def _with_new_volume(target: ReplacementTarget, objects: _ObjectActions) -> list[str]:

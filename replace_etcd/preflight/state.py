@@ -20,6 +20,7 @@ from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
@@ -105,6 +106,8 @@ class PreflightState:
     """Other pods whose member somebody has removed. Each needs its own replacement later."""
     failed_member: Member = field(default_factory=lambda: Member(id="", peer_urls=[]))
     claim: Object = field(default_factory=dict)
+    pod_volume: PodVolume | None = None
+    """The hostPath or emptyDir that has the data, if no claim has it."""
     certificates_secret: str = ""
     certificate_volumes: list[Object] = field(default_factory=list)
     unread_certificates: list[str] = field(default_factory=list)
@@ -186,7 +189,8 @@ class PreflightState:
         """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
         earlier = self.record.target if self.record else None
         decided = earlier is not None and earlier.replica == self.replica and earlier.keeps_old_data
-        return decided or (self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
+        can_keep = self.pod_volume is None or self.pod_volume.outlives_pod
+        return decided or (can_keep and self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
 
     @property
     def voters(self) -> int:
@@ -204,8 +208,8 @@ class PreflightState:
 
     @property
     def drains_node(self) -> bool:
-        """Whether the whole node is drained, not only the failed pod evicted. Never if there is a `volume_to_leave`."""
-        if self.volume_to_leave:
+        """Whether the whole node is drained, not only the failed pod evicted. Never if no pod is evicted."""
+        if self.volume_to_leave or self.pod_volume:
             return False
         mode = self.request.drain_mode
         if mode is DrainMode.AUTO:

@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import flag_of, stateful_set_name, strategy_during_replacement
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
-from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
+from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt
@@ -42,6 +42,8 @@ async def guarded_edit(
     Raises `RecordGone` if somebody deletes the record: this attempt may then change nothing, and the next attempt
     re-creates the record.
     """
+    if not target.data_volume.follows_replica and attempt.furthest is Phase.REMOVING:
+        flag = False  # the member may still be listed, and a pod without its data must not get `existing`
     guard = asyncio.create_task(_guard(tools, attempt, target, flag))
     guarded = cast("asyncio.Task[object]", asyncio.current_task())
     guard.add_done_callback(lambda ended: None if _has_not_failed(ended) else guarded.cancel())

@@ -196,6 +196,8 @@ def dead_node(target: ReplacementTarget) -> str:
             "if you know that the machine is off, confirm it, and the replica starts elsewhere on a new volume;"
             f" PersistentVolume {target.volume_to_leave} is kept"
         )
+    elif target.pod_volume:
+        otherwise = f"its data is in {target.pod_volume} on that node, so do not delete the pod"
     else:
         otherwise = (
             f"its volume {target.claim} is bound to that node, so the member cannot move to another one, unless you"

@@ -24,6 +24,7 @@ from replace_etcd.preflight.credentials.rights import (
     event_rights,
     name_rights,
     new_volume_rights,
+    pod_volume_rights,
     rights,
     template_rights,
 )
@@ -165,6 +166,7 @@ async def test_without_any_one_right_the_preflight_names_it(
     whole_node = drain == "node"
     granted = {right for role in roles(whole_node=whole_node) for right in rights_of(role)}
     optional = [*event_rights(NAMESPACE), *template_rights(NAMESPACE), *name_rights(NAMESPACE)]
+    optional += pod_volume_rights(NAMESPACE)
     optional += [*new_volume_rights(NAMESPACE), *([] if shapes else copy_rights(Settings(), NAMESPACE))]
     async with identity(kubernetes, tmp_path, whole_node=whole_node, shapes=shapes) as who:
         await who.lab.destroy("kube-etcd-1", "corrupt-wal")

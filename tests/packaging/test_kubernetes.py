@@ -24,6 +24,7 @@ from replace_etcd.preflight.credentials.rights import (
     log_rights,
     name_rights,
     new_volume_rights,
+    pod_volume_rights,
     rights,
     template_rights,
 )
@@ -189,6 +190,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
             *template_rights(name),
             *name_rights(name),
             *new_volume_rights(name),
+            *pod_volume_rights(name),
             *copy_rights(Settings(), name),
         )
     }

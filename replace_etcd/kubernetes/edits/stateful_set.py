@@ -50,6 +50,8 @@ def on_delete_stays(pods: list[str]) -> str:
 
 def way_to_roll_out(target: ReplacementTarget) -> WayOut:
     """Return the remedy that restores the update strategy. It restarts pods, so every member must be healthy first."""
+    if not target.data_volume.follows_replica:
+        return WayOut(sentence=f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
     return WayOut(
         sentence="once every member is healthy, and not before, continue the rollout",
         commands=[
@@ -81,7 +83,9 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     """
     found = await read_stateful_set(tools, target)
     strategy = found["spec"]["updateStrategy"]
-    if flag_of(found, target) != target.flag.existing or strategy != strategy_during_replacement(target):
+    # Without a claim, the flag is edited only after the removal.
+    has_flag = flag_of(found, target) == target.flag.existing or not target.data_volume.follows_replica
+    if not has_flag or strategy != strategy_during_replacement(target):
         raise PreconditionFailed(
             f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
             f" the updateStrategy {strategy}"

@@ -68,7 +68,7 @@ def _statuses(pod: Object) -> dict[str, Object]:
     return {each["name"]: each for each in both}
 
 
-def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) -> Object:
+def image_trial(pod: Object, *, name: str, etcd: str, node: str, owner: Object) -> Object:
     """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers.
 
     `etcd` is the name of the container that runs etcd.
@@ -85,13 +85,6 @@ def image_trial(pod: Object, *, name: str, etcd: str, node: str, claim: Object) 
         }
         for each in all_containers(spec)
     ]
-    owner = {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "name": claim["metadata"]["name"],
-        "uid": claim["metadata"]["uid"],
-        "controller": True,  # so that the Pod does not block a drain
-    }
     return {
         "apiVersion": "v1",
         "kind": "Pod",

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started
-from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     KUBECEPTION,
@@ -190,27 +190,21 @@ def _host(url: str) -> str:
 
 
 def _data(stateful_set: Object, container: Object) -> tuple[DataDirectory | None, str]:
-    """Return etcd's data directory, or else the reason why it was not found on a PersistentVolumeClaim."""
+    """Return etcd's data directory, or else the reason why no member can be replaced on its volume."""
     templates = [each["metadata"]["name"] for each in stateful_set["spec"].get("volumeClaimTemplates") or []]
-    pod, why = _pod(stateful_set, templates), "the data is on no claim of the StatefulSet"
-    namespace = stateful_set["metadata"]["namespace"]
-    for template in templates:
-        try:
-            below = data_path(pod, container["name"], f"{template}-{POD}")
-            log_path(pod, container["name"], f"{template}-{POD}")
-        except LogElsewhere as error:
-            return None, str(error)
-        except NotFound as error:
-            why = str(error)
-            continue
-        path = expand(data_directory(container) or "", container, POD, namespace)
-        mount = next(
-            mount["mountPath"]
-            for mount in container["volumeMounts"]
-            if mount["name"] == template and not posixpath.relpath(path, mount["mountPath"]).startswith("..")
-        )
-        return DataDirectory(path=path, claim_template=template, mount=mount, path_on_volume=below), ""
-    return None, why
+    try:
+        found = locate_data(_pod(stateful_set, templates), container["name"])
+        must_be_of_one_replica(stateful_set, found)
+    except NotFound as error:
+        return None, str(error)
+    is_claim = found.volume.follows_replica
+    return DataDirectory(
+        path=expand(data_directory(container) or "", container, POD, stateful_set["metadata"]["namespace"]),
+        claim_template=found.mount["name"] if is_claim else "",
+        volume="" if is_claim else str(found.volume),
+        mount=found.mount["mountPath"],
+        path_on_volume=found.data_path,
+    ), ""
 
 
 def _pod(stateful_set: Object, claim_templates: list[str]) -> Object:

@@ -192,6 +192,11 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
     ]
 
 
+def pod_volume_rights(user_cluster: str) -> list[Right]:
+    """Return the permission for data on a hostPath or in an emptyDir: to label the new pod with a revision."""
+    return [Right("patch", "", "pods", namespace=user_cluster)]
+
+
 def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
     """Return the permissions on the temporary copy of a ConfigMap that contains `--initial-cluster-state`."""
     name = copy_name(settings)

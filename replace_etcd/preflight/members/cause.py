@@ -1,6 +1,7 @@
 """Preflight: checks that a replacement cures the diagnosed cause of the failure."""
 
 from replace_etcd.diagnosis.evidence import MemberEvidence
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.preflight.state import Findings, PreflightState
 
@@ -12,6 +13,9 @@ BY_AN_UNFINISHED_REPLACEMENT = (Cause.UNSCHEDULABLE, Cause.TERMINATING, Cause.ST
 They hide why the member originally failed, and the resumed run repairs them.
 """
 KEEPS_DATA = "read the member's log before you start; the old data is kept until the new member is a voter"
+LOSES_DATA = (
+    "read the member's log before you start; its emptyDir is deleted with the pod, so copy what you need"
+)
 GRANT_LOGS = (
     "grant the worker get on pods/log (see deploy/kubernetes/rbac.yaml); until then, read the log yourself"
 )
@@ -28,7 +32,8 @@ def check_cause(state: PreflightState) -> None:
     is_explained = state.resume is not None and found.cause in BY_AN_UNFINISHED_REPLACEMENT
     way_out = found.way_out or "find out why etcdctl cannot reach the member, then start again"
     if found.cause is Cause.UNKNOWN_ERROR:
-        state.findings.warn(NAME, str(found), KEEPS_DATA)
+        is_lost = data_ends_with_pod(state.pods.get(state.replica), state.container)
+        state.findings.warn(NAME, str(found), LOSES_DATA if is_lost else KEEPS_DATA)
     elif found.cause.cure is Cure.REPLACE:
         state.findings.ok(NAME, str(found))
     elif is_explained:

@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.pods.image_trial_pod import (
     without_requests,
 )
 from replace_etcd.kubernetes.pods.new_pod import all_containers
-from replace_etcd.kubernetes.pods.trial_pod import is_trial
+from replace_etcd.kubernetes.pods.trial_pod import is_trial, owner_of_trial
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.step import report_progress
 
@@ -62,7 +62,9 @@ async def _run_trial_pod(state: PreflightState, pod: Object, node: str) -> str:
     """Run and delete the trial Pod; return why it failed, or "". Any leftover trial Pod is deleted first."""
     cluster, namespace = state.tools.cluster, state.namespace
     name = f"{state.tools.settings.utility_name_prefix}-template-trial"
-    manifest = image_trial(pod, name=name, etcd=state.container, node=node, claim=state.claim)
+    claim, own = state.claim.get("metadata", {}), state.node["metadata"]
+    owner = owner_of_trial(claim.get("name", ""), claim.get("uid", ""), own["name"], own.get("uid", ""))
+    manifest = image_trial(pod, name=name, etcd=state.container, node=node, owner=owner)
     left = await cluster.get(POD, name, namespace)
     if left is not None and is_trial(left):
         await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)

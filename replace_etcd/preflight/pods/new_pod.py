@@ -52,7 +52,7 @@ async def check_new_pod(state: PreflightState) -> None:
         if state.node_ready:
             await _check_scheduling(state, pod)
         unread = await _check_references(state, planned)
-        if state.claim and not state.is_removed:
+        if (state.claim or state.pod_volume) and not state.is_removed:
             # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
             node = (await other_fitting_nodes(state))[0] if state.volume_to_leave else state.node
             await check_images(state, planned, pod, node, unread)

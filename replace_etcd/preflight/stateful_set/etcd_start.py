@@ -163,6 +163,8 @@ async def _force_new_cluster(state: PreflightState) -> None:
         state.findings.refuse(name, evidence, way_out)
     elif pods:
         way_out = "once every member is healthy, delete these pods one at a time; each comes back without it"
+        if kubectl_commands.is_without_claims(state.stateful_set):
+            way_out = f"only a new pod is without it, but {kubectl_commands.LOSES_DATA}"
         state.findings.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
     else:
         state.findings.ok(name, "not set")

@@ -93,6 +93,8 @@ def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> N
         way_out = (
             "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
         )
+        if kubectl_commands.is_without_claims(state.stateful_set):
+            way_out = f"nothing restarts them under OnDelete; {kubectl_commands.LOSES_DATA}"
         findings.warn(NAME, f"{evidence}; {proof}", way_out)
     else:
         findings.warn(NAME, f"{evidence}; {proof}")
@@ -160,7 +162,10 @@ def _way_back(state: PreflightState) -> WayOut:
     name, survivor = next(iter(_survivors(state).items()))
     commands = kubectl_commands.return_to_template_of(state.stateful_set, survivor)
     # The deletion of a pod on a dead node would never end.
-    if revision_of(state.pods[state.replica]) != revision_of(survivor) and state.cause is not Cause.NODE_DOWN:
+    may_delete = state.cause is not Cause.NODE_DOWN and not kubectl_commands.is_without_claims(
+        state.stateful_set
+    )
+    if revision_of(state.pods[state.replica]) != revision_of(survivor) and may_delete:
         commands.append(kubectl_commands.delete_pod(state.namespace, state.replica))
     return WayOut(
         sentence=f"go back to the template of {name}, and see whether {state.replica} still fails",

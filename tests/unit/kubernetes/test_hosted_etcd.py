@@ -110,7 +110,7 @@ def test_stateful_set_without_etcd_has_no_description() -> None:
         (stateful_set(command=["etcd", FLAGS[0], FLAGS[2]]), "has --initial-cluster-state neither"),
         (
             stateful_set(command=["etcd", "--data-dir=/tmp", *FLAGS[1:]]),
-            "--data-dir /tmp is not on the claim",
+            "--data-dir /tmp is on no volume",
         ),
         (stateful_sets.HYPERSHIFT, "HyperShift manages it; its own way: delete the pod"),
         (stateful_sets.KUBERMATIC, ""),
@@ -146,7 +146,7 @@ def test_options_from_config_maps_are_included_once_read() -> None:
 def test_without_a_claim_there_is_nothing_to_wipe() -> None:
     made = stateful_set()
     del made["spec"]["volumeClaimTemplates"]
-    assert read(made).why_not == "the data is on no claim of the StatefulSet"
+    assert "which the pod does not have" in read(made).why_not
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, data_path, log_path
+from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, locate_data
 from replace_etcd.kubernetes.shapes.pod_template import (
     NotFound,
     etcd_container,
@@ -233,7 +233,7 @@ def pod(data_dir: str, mount: dict[str, str], *more: str) -> Object:
 def test_the_data_directory_is_translated_to_a_path_in_the_volume(
     data_dir: str, mount: dict[str, str], path: str
 ) -> None:
-    assert data_path(pod(data_dir, mount), "kube-etcd", "data-kube-etcd-1") == path
+    assert locate_data(pod(data_dir, mount), "kube-etcd").data_path == path
 
 
 @pytest.mark.parametrize(
@@ -241,7 +241,7 @@ def test_the_data_directory_is_translated_to_a_path_in_the_volume(
 )
 def test_a_data_directory_outside_of_the_volume_is_refused(data_dir: str) -> None:
     with pytest.raises(NotFound):
-        data_path(pod(data_dir, {"mountPath": "/var/lib/etcd"}), "kube-etcd", "data-kube-etcd-1")
+        locate_data(pod(data_dir, {"mountPath": "/var/lib/etcd"}), "kube-etcd")
 
 
 @pytest.mark.parametrize(
@@ -265,7 +265,7 @@ def test_the_wal_directory_must_be_on_the_claim_of_the_data_directory(
         *([{"name": volume, "mountPath": "/var/lib/etcd/fast"}] if volume != "data" else []),
     ]
     if path is None:
-        with pytest.raises(LogElsewhere, match=r"--wal-dir .* is not on the claim data-kube-etcd-1"):
-            log_path(found, "kube-etcd", "data-kube-etcd-1")
+        with pytest.raises(LogElsewhere, match=r"--wal-dir .* is not on the volume .* data-kube-etcd-1"):
+            locate_data(found, "kube-etcd")
     else:
-        assert log_path(found, "kube-etcd", "data-kube-etcd-1") == path
+        assert locate_data(found, "kube-etcd").log_path == path

@@ -228,7 +228,7 @@ def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
     state, _ = planning()
     template_of(state)["initContainers"] = [{"name": "init", "image": "init", "args": ["member", "add"]}]
     pod = new_pod(state.stateful_set, state.replica)
-    trial = image_trial(pod, name="trial", etcd="etcd", node="node-1", claim=state.claim)
+    trial = image_trial(pod, name="trial", etcd="etcd", node="node-1", owner={})
     assert (trial["spec"]["volumes"], list(trial["metadata"]["labels"])) == ([], ["replace-etcd/trial"])
     commands = [[*each["command"], *each.get("args", [])] for each in trial["spec"]["containers"]]
     assert commands == [[NO_PROGRAM], ["etcd", "--version"]]
