@@ -59,6 +59,8 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
         await _try_in_pod(state, target)
     else:
         check_image_on_node(state, target)
+    if not target.data_volume.outlives_pod:
+        return
     if request.dry_run and (contents := await _contents_in_failed_container(state)):
         state.findings.checks.append(check_files(target, contents))
         # A separate log directory was not measured: the container's paths differ from the target's.
@@ -66,7 +68,10 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
             state.findings.checks.append(check_room(target, contents))
     if not target.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
         who = "a start" if request.dry_run else "the utility Pod"
-        evidence = f"not listed yet: {who} lists them before the member is removed, and the wipe deletes them"
+        then = (
+            "the wipe deletes them" if target.data_volume.follows_replica else "any such file stops the run"
+        )
+        evidence = f"not listed yet: {who} lists them before the member is removed, and {then}"
         report = (
             state.findings.warn if request.require_approval and not request.dry_run else state.findings.ok
         )
@@ -163,7 +168,12 @@ async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | No
     unreported = replace(state, findings=Findings())
     if not unreported.node:
         await run_checks(unreported, check_node)
-    if not (unreported.claim and unreported.node and unreported.node_ready and unreported.survivors):
+    if not (
+        (unreported.claim or unreported.pod_volume)
+        and unreported.node
+        and unreported.node_ready
+        and unreported.survivors
+    ):
         return None
     target = await admit_pods(unreported, target_of(unreported))
     if not trial_pod.can_mount_volume(target):
