@@ -17,7 +17,6 @@ from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
     common_rights,
-    drain_rights,
     evidence_of,
     janitor_rights,
     missing_rights,
@@ -77,10 +76,7 @@ class DoctorActivities:
         settings, is_vendors = self._tools.settings, await self._may_be_vendors(user_cluster)
         wanted = common_rights(settings, whole_node=is_vendors)
         missing = await missing_rights(self._tools, wanted)
-        if missing and set(missing) <= set(map(str, drain_rights())):
-            findings.warn("permissions, everywhere", evidence_of(missing, len(wanted)), GRANT)
-        else:
-            findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
+        findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
         if not user_cluster:
             return
         named = [await self._with_names(one) for one in await self._stateful_sets(user_cluster)] or [settings]

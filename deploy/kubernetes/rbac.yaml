@@ -35,9 +35,6 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
-  - apiGroups: [""]
-    resources: [namespaces]
-    verbs: [get]  # optional: without it, a node stays locked if its holder's namespace is deleted
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -208,7 +205,7 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list, watch, create, delete, patch]  # patch: only for data on a hostPath or in an emptyDir
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]

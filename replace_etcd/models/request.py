@@ -154,5 +154,3 @@ class NodeDown(SignedReason):
         description="taint the node as out of service until the pod has started, so that its volume moves at once",
         exclude_if=lambda wanted: not wanted,  # workers of earlier releases refuse the field
     )
-
-

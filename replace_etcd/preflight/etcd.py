@@ -29,8 +29,8 @@ from replace_etcd.preflight.members.survivors import (
     check_statuses,
     may_administer,
 )
-from replace_etcd.preflight.members_left import refuse_if_members_left
 from replace_etcd.preflight.members.version import check_etcd_version
+from replace_etcd.preflight.members_left import refuse_if_members_left
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.missing_pods import refuse_missing_pods, wait_for_missing_pods
 from replace_etcd.preflight.storage.new_volume import is_volume_lost

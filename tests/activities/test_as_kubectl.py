@@ -231,7 +231,7 @@ async def product_is(kubeconfig: str) -> str:
         await cluster.close()
 
 
-async def test_both_are_the_same_user(case: Case) -> None:
+async def test_product_and_kubectl_authenticate_as_the_same_user(case: Case) -> None:
     both = {}
     for name, write in CASES.items():
         both[name] = (await kubectl_is(write(case), case.directory), await product_is(write(case)))

@@ -1,4 +1,4 @@
-"""The pod of a dead node is deleted by force on a person's word, and only while nothing speaks against it."""
+"""The pod of a dead node is force-deleted only on a person's confirmation, and only while that is still valid."""
 
 import asyncio
 from typing import Any
@@ -37,7 +37,7 @@ async def dead(harness: ActivityHarness, scratch: ScratchNamespace, client: Kube
 
 
 async def confirmed(harness: ActivityHarness) -> StepResult:
-    """Carry it out: ann has said that the machine is off."""
+    """Run the step with ann's confirmation that the machine is off."""
     input = harness.input(NodeDownInput, by="ann", reason="power is off")
     return await harness.run(DeadNodeActivities(harness.tools).delete_pod_of_dead_node, input)
 
@@ -47,7 +47,7 @@ async def failed_pod(harness: ActivityHarness) -> Object | None:
 
 
 async def refused(harness: ActivityHarness, words: str) -> None:
-    """It is refused, and the pod is untouched."""
+    """Assert that the step is refused, and that the pod is untouched."""
     before = await failed_pod(harness)
     with pytest.raises(PreconditionFailed, match=words):
         await confirmed(harness)
@@ -58,7 +58,7 @@ async def refused(harness: ActivityHarness, words: str) -> None:
     assert "deletionTimestamp" not in found["metadata"]
 
 
-async def test_the_pod_goes_at_once_and_its_successor_is_waited_for(
+async def test_pod_is_force_deleted_and_its_successor_is_awaited(
     dead: ActivityHarness, scratch: ScratchNamespace
 ) -> None:
     """No kubelet is there that could end it: with a grace period it would stand for ever."""
@@ -76,7 +76,7 @@ async def test_the_pod_goes_at_once_and_its_successor_is_waited_for(
     )
 
 
-async def test_the_word_is_void_once_the_lease_moves(dead: ActivityHarness) -> None:
+async def test_confirmation_is_void_once_the_node_renews_its_lease(dead: ActivityHarness) -> None:
     change: list[dict[str, Any]] = [{"op": "replace", "path": "/spec/renewTime", "value": LATER}]
     await dead.cluster.patch(LEASE, dead.target.node, NODE_LEASES, change)
     await refused(dead, "has answered since")
@@ -89,12 +89,12 @@ async def test_nothing_is_deleted_by_force_on_a_ready_node(
     await refused(dead, "has answered since")
 
 
-async def test_another_node_under_the_name_is_not_the_one_that_was_meant(dead: ActivityHarness) -> None:
+async def test_confirmation_does_not_apply_to_another_node_of_the_same_name(dead: ActivityHarness) -> None:
     dead.target = dead.target.model_copy(update={"node_uid": "another"})
     await refused(dead, "was re-created")
 
 
-async def test_a_node_that_was_deleted_since_has_not_answered(
+async def test_confirmation_stays_valid_if_the_node_was_deleted(
     dead: ActivityHarness, scratch: ScratchNamespace
 ) -> None:
     """A cloud deletes the Node of a machine that is gone, often while people still look at the plan."""
@@ -122,7 +122,7 @@ async def test_a_pod_that_has_started_elsewhere_since_the_plan_stays(
     assert "deletionTimestamp" not in found["metadata"]
 
 
-async def test_a_volume_that_cannot_follow_keeps_its_pod(dead: ActivityHarness) -> None:
+async def test_pod_is_kept_if_its_volume_cannot_move(dead: ActivityHarness) -> None:
     dead.target = dead.target.model_copy(update={"volume_can_move": False})
     await refused(dead, "bring the node back")
 
@@ -135,10 +135,10 @@ async def test_an_attempt_whose_answer_was_lost_leaves_the_successor_alone(dead:
     assert await failed_pod(dead) == successor
 
 
-async def test_a_utility_pod_is_left_to_the_return_of_its_node_on_the_way_back_only(
+async def test_utility_pod_on_a_dead_node_is_left_behind_only_in_a_rollback(
     dead: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The way back would never end, and nobody be told; on the way forward a new member must not start beside it."""
+    """A rollback would otherwise never end or notify anybody; going forward, a new member must not start beside it."""
     monkeypatch.setattr(utility_pod, "GONE_SECONDS", 0.5)
     steps = utility_pod.UtilityPodActivities(dead.tools)
     pod = await scratch.pod(steps.name(dead.target), nodeName=dead.target.node)

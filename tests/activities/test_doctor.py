@@ -48,7 +48,7 @@ async def supported(harness: ActivityHarness, scratch: ScratchNamespace) -> None
 
 
 @pytest.mark.usefixtures("supported")
-async def test_a_worker_that_may_everything(
+async def test_worker_with_all_rights_passes(
     harness: ActivityHarness, scratch: ScratchNamespace, tmp_path: Path
 ) -> None:
     seen = await diagnosed(

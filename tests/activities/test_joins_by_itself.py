@@ -116,7 +116,7 @@ async def test_the_pod_may_start_and_is_waited_for_until_its_id_is_final(
     assert (await stored_record.read(image))[1].new_member_id == "e5"
 
 
-async def test_an_image_that_adds_nobody_is_asked_about_again(
+async def test_step_is_retried_while_the_image_has_added_no_member(
     image: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(joining, "IMAGE_SECONDS", 0)
@@ -128,7 +128,7 @@ async def test_an_image_that_adds_nobody_is_asked_about_again(
 async def test_a_member_that_the_image_has_replaced_already_is_left_alone(
     image: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That happens between the last check and the eviction; everything goes back, and the pod goes on."""
+    """The image acts between the last check and the eviction; the run rolls back, and the pod keeps running."""
     lists(monkeypatch, added("d4"))
     with pytest.raises(RemovalDidNotStart, match="the image has replaced its member by itself: member d4"):
         await image.run(

@@ -1,4 +1,4 @@
-"""One replacement at a time has a node for itself; whoever comes second waits, and is told."""
+"""One replacement at a time locks a node; a second replacement waits, and reports that it does."""
 
 import asyncio
 import dataclasses
@@ -29,7 +29,7 @@ async def holder(harness: ActivityHarness) -> str:
 async def test_a_free_node_is_taken_and_given_up_with_the_cordon(
     harness: ActivityHarness, phase: Phase
 ) -> None:
-    """In whatever phase: the janitor comes with the furthest one of the run that was ended."""
+    """This holds in any phase: the janitor uses the furthest phase of the ended run."""
     await harness.claim()
     nodes = NodeActivities(harness.tools)
     taken = await harness.run(nodes.take_node, harness.input(StepInput, Phase.WAITING_FOR_NODE))
@@ -69,10 +69,10 @@ async def test_a_pod_that_has_moved_leaves_no_cordon_behind(
     assert not found["spec"].get("unschedulable")
 
 
-async def test_on_the_way_forward_it_is_schedulable_at_once_and_given_up_later(
+async def test_node_is_uncordoned_at_once_but_unlocked_later_when_going_forward(
     harness: ActivityHarness,
 ) -> None:
-    """The new member's pod is restarted once more: under the cordon of the next it would not come back."""
+    """The new member's pod is restarted once more, and could not be scheduled under the next run's cordon."""
     await harness.claim()
     nodes = NodeActivities(harness.tools)
     await harness.run(nodes.take_node, harness.input(StepInput, Phase.WAITING_FOR_NODE))
@@ -93,7 +93,7 @@ async def test_on_the_way_forward_it_is_schedulable_at_once_and_given_up_later(
     assert await holder(harness) == ""
 
 
-async def test_taking_it_twice_is_taking_it_once(harness: ActivityHarness) -> None:
+async def test_locking_a_node_is_idempotent(harness: ActivityHarness) -> None:
     await harness.claim()
     nodes = NodeActivities(harness.tools)
     for _ in range(2):
@@ -109,7 +109,7 @@ async def test_a_node_that_was_taken_and_not_cordoned_is_given_up_too(harness: A
     assert await holder(harness) == ""
 
 
-async def test_a_node_of_another_is_waited_for_and_said_to_be(harness: ActivityHarness) -> None:
+async def test_wait_for_a_node_locked_by_another_run_is_reported(harness: ActivityHarness) -> None:
     await harness.claim()
     await give_to(harness, "another-cluster")
     environment, said = ActivityEnvironment(), asyncio.Event()
@@ -131,7 +131,7 @@ async def test_a_node_of_another_is_waited_for_and_said_to_be(harness: ActivityH
     assert await holder(harness) == harness.target.user_cluster
 
 
-async def test_a_long_wait_gives_its_turn_up_and_the_next_attempt_knows_that_it_waited(
+async def test_long_wait_frees_its_slot_and_the_next_attempt_knows_that_it_waited(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """More may wait for one node than the worker lets wait at once; it is no failure that anybody is to see."""
@@ -151,7 +151,7 @@ async def test_a_long_wait_gives_its_turn_up_and_the_next_attempt_knows_that_it_
     assert taken.waited
 
 
-async def test_an_uncordon_leaves_the_node_of_another(harness: ActivityHarness) -> None:
+async def test_uncordon_skips_a_node_locked_by_another_run(harness: ActivityHarness) -> None:
     await harness.claim()
     await give_to(harness, "another-cluster")
     await harness.run(
@@ -160,7 +160,7 @@ async def test_an_uncordon_leaves_the_node_of_another(harness: ActivityHarness) 
     assert await holder(harness) == "another-cluster"
 
 
-async def test_of_two_that_want_a_node_at_once_one_has_it_and_the_other_waits_for_it(
+async def test_one_of_two_concurrent_runs_locks_the_node_and_the_other_waits(
     harness: ActivityHarness,
 ) -> None:
     """Both see it free; the patch of the second tests the version that the first has moved."""

@@ -83,7 +83,7 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
 
 
 @pytest.mark.parametrize("kubernetes", [REAL])
-async def test_an_exec_that_a_policy_refuses_is_no_lost_quorum(kubernetes):
+async def test_exec_denied_by_a_policy_is_not_reported_as_lost_quorum(kubernetes):
     async with activities_in_lab(LabOptions(kubernetes=kubernetes)) as harness:
         await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
         await deny(harness.kube, "no-shells", "CONNECT", "pods/exec", message="no shells in production")
@@ -98,7 +98,7 @@ async def test_an_exec_that_a_policy_refuses_is_no_lost_quorum(kubernetes):
 
 
 async def until_refused(harness):
-    """A policy holds some moments after it is made."""
+    """Wait until the exec is refused: a new policy takes effect with a delay."""
     async with asyncio.timeout(60):
         while True:
             try:

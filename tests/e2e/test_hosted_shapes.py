@@ -34,7 +34,7 @@ RESOURCES = (
 
 
 def parameters() -> list[Any]:
-    """Every shape on both control planes; CI has time for each kind of access and each way back."""
+    """Every shape on both control planes; CI covers each kind of access and each kind of rollback."""
     return [
         pytest.param(
             shape,
@@ -84,7 +84,7 @@ async def test_a_member_is_replaced(tmp_path: Path, shape: str, kubernetes: str)
 
 
 def root_password(found: dict[str, Any]) -> str:
-    """What only etcd's own pods may know."""
+    """Return etcd's root password, which only etcd's own pods may know."""
     return base64.b64decode(found["secrets/etcd"]["data"]["etcd-root-password"]).decode()
 
 

@@ -19,7 +19,7 @@ from tests.support.waiting import until
 
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("shape", ["bitnami", "k0smotron"])
-async def test_an_image_that_has_added_its_member_and_never_started_it(tmp_path: Path, shape: str) -> None:
+async def test_member_that_the_image_added_but_never_started_is_replaced(tmp_path: Path, shape: str) -> None:
     """The pod hangs after that; the added member is never started, and the image adds another one in the end."""
     options = LabOptions.model_validate({"shape": shape})
     first, failed, _ = fixture.facts_of(options).replicas(options.members)
@@ -53,7 +53,7 @@ KUBERMATIC = LabOptions(shape="kubermatic")
 
 
 @pytest.mark.needs("time")
-async def test_a_worker_that_dies_after_the_removal_is_succeeded_by_another(tmp_path: Path) -> None:
+async def test_second_worker_continues_after_the_first_dies_past_the_removal(tmp_path: Path) -> None:
     """After a minute no pod is Ready, because each asks for all members, and none can be evicted."""
     async with product_in_lab(KUBERMATIC, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         await product.destroy("etcd-1")

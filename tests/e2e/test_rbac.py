@@ -89,7 +89,7 @@ async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path, 
 
 
 async def _describe_tells_the_story(who: Identity, home: Path) -> bool:
-    """A person with kubectl sees each phase, from the wait for the node to the end."""
+    """Assert that `kubectl describe` shows each phase, from the wait for the node to the end."""
     described = await Kubectl(who.lab.kubeconfig, NAMESPACE, home)("describe", "statefulset", "kube-etcd")
     phases = (
         *("WaitingForNode", "Protecting", "Draining", "Removing", "Cleaning", "Adding"),
@@ -105,7 +105,7 @@ async def _watches_a_node(who: Identity) -> bool:
 @pytest.mark.needs("time")
 @KUBERNETES
 async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, kubernetes: str) -> None:
-    """It would like to name the other tenants of the node, may not, and says so."""
+    """The preflight may not list the node's other pods, and reports that."""
     async with (
         identity(kubernetes, tmp_path, whole_node=False) as who,
         product_with_account(who, tmp_path) as product,
@@ -129,7 +129,7 @@ async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, 
 
 @pytest.mark.needs("time")
 @KUBERNETES
-async def test_the_ways_back_and_the_janitor_need_no_other_right(tmp_path: Path, kubernetes: str) -> None:
+async def test_rollbacks_and_the_janitor_need_no_other_right(tmp_path: Path, kubernetes: str) -> None:
     """Cancelled in the drain, terminated in the drain and restored by the Schedule, then carried out."""
     async with (
         identity(kubernetes, tmp_path, whole_node=True) as who,
@@ -160,7 +160,7 @@ async def _restored(product: ProductHarness) -> bool:
 @pytest.mark.needs("time")
 @KUBERNETES
 @pytest.mark.parametrize(("drain", "shapes"), [("node", ()), ("replica", IN_CONFIG_MAP)])
-async def test_without_any_one_right_the_preflight_names_it(
+async def test_preflight_names_each_missing_right(
     tmp_path: Path, kubernetes: str, drain: str, shapes: tuple[str, ...]
 ) -> None:
     """One lab for all; nobody but the preflight is there, and the audit log shows that it only reads.

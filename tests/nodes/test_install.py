@@ -49,6 +49,12 @@ ports: [{{name: "", port: 7233}}]
 endpoints: [{{addresses: [{node_address(1)}]}}]
 """
 """In the namespace `example`, this is the documentation's temporal.example:7233."""
+MAY_BE_REFUSED = (
+    "list /api/v1/pods?",
+    "list /apis/apps/v1/statefulsets?",
+    "get /apis/onprem.cluster.gke.io/",
+)
+"""Reads outside the namespace, which the worker tries and does not need."""
 UNINSTALL = {
     "Helm": "helm uninstall replace-etcd --namespace replace-etcd",
     "Kustomize": "kubectl delete -k install --wait=false",
@@ -124,8 +130,6 @@ async def test_installed_workers_replace_a_member(product, image, tmp_path, way,
         log = await run(f"{WORKERS} logs --selector app=replace-etcd-worker --tail=-1")
         assert "remove_member" in {json.loads(line).get("activity") for line in log.splitlines()}
         refused = Identity(product.lab, product.directory, product.kube).refused()
-        assert not {one for one in refused if not one.startswith("list /api/v1/pods?")}, (
-            "only other tenants' pods"
-        )
+        assert {one for one in refused if not one.startswith(MAY_BE_REFUSED)} == set()
     finally:
         await run(UNINSTALL[way])

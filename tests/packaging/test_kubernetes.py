@@ -23,7 +23,6 @@ from replace_etcd.preflight.credentials.rights import (
     log_rights,
     name_rights,
     new_volume_rights,
-    pod_volume_rights,
     rights,
     template_rights,
 )

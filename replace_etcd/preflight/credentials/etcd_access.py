@@ -6,14 +6,19 @@ A lost quorum is reported only if the members were queried and did not answer, n
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
+from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.judge import NO_QUORUM as NO_QUORUM  # noqa: PLC0414 - other checks give this advice, too
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, accesses, credentials_of, documented_access
+from replace_etcd.kubernetes.shapes.etcdctl_access import (
+    ROOT_PASSWORD,
+    accesses,
+    credentials_of,
+    documented_access,
+)
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.credentials.access_search import NO_ENV, AccessSearch
@@ -121,7 +126,9 @@ async def try_other_accesses(
             search.failed_with(answer.words for answer in last.values())
         else:
             # A refusal of the variables says more than the missing `env`. Silence does not: they may name no member.
-            refused = {pod: each for pod, each in last.items() if any(sign in each.words for sign in OF_VARIABLES)}
+            refused = {
+                pod: each for pod, each in last.items() if any(sign in each.words for sign in OF_VARIABLES)
+            }
             return replace(health, silent=health.silent | refused)
     for access in _other_identities(state) if health.denied and not health.statuses else ():
         found = await ask(access, health.denied)

@@ -156,7 +156,7 @@ def rights(
         *(_owner_rights(settings, user_cluster) if is_vendors else ()),
         *_shared_rights(settings),
         *_cluster_rights(),
-        *(drain_rights() if whole_node else ()),
+        *(_drain_rights() if whole_node else ()),
     ]
 
 
@@ -218,7 +218,7 @@ def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
 
 def common_rights(settings: Settings, *, whole_node: bool = True) -> list[Right]:
     """Return the permissions that do not depend on the user cluster."""
-    return [*_shared_rights(settings), *_cluster_rights(), *(drain_rights() if whole_node else ())]
+    return [*_shared_rights(settings), *_cluster_rights(), *(_drain_rights() if whole_node else ())]
 
 
 def janitor_rights(settings: Settings) -> list[Right]:
@@ -272,7 +272,7 @@ def _cluster_rights() -> Iterable[Right]:
     yield Right("get", "", "persistentvolumes")
 
 
-def drain_rights() -> Iterable[Right]:
+def _drain_rights() -> Iterable[Right]:
     for verb in ("list", "watch"):
         yield Right(verb, "", "pods")
     yield Right("create", "", "pods", "eviction")

@@ -4,12 +4,12 @@ from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.node_pin import is_pinned, selected_hostname
-from replace_etcd.kubernetes.placement.resources import quantity
 from replace_etcd.kubernetes.placement.scheduling import CORDON, HOSTNAME, labels_of, untolerated_taints
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.pods.volume_contents import size_in_words
+from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, reaches_data
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
@@ -49,6 +49,17 @@ async def check_pod_volume(state: PreflightState) -> None:
         await _check_alone(state, volume)
     else:
         _check_empty_dir(state, volume)
+
+
+async def check_plain_start(state: PreflightState) -> None:
+    """Refuse if scripts of the image take part in the membership: they expect their files to outlive the pod."""
+    if state.pod_volume is None or (state.joining.workflow_adds_member and not state.flag.lifecycles):
+        return
+    who = "a preStop hook may remove" if state.flag.lifecycles else "the image adds"
+    evidence = (
+        f"the data is in {state.pod_volume}, and {who} the member; replace-etcd supports that only on a claim"
+    )
+    refuse_unless_removed(state, NEW_VOLUME, evidence, "replace this member by hand (docs/runbook.md)")
 
 
 async def check_failed_node(state: PreflightState) -> None:

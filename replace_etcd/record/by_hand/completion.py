@@ -74,7 +74,9 @@ class Completion(Steps):
         existing = as_printed(self.target.flag.existing)
         delete = f"{self.kubectl} delete pod {self.replica} --ignore-not-found --grace-period=3"
         commands = [
-            self.patch_template([replaced("/spec/updateStrategy", ON_DELETE), *suspend_hooks(self.target.flag)]),
+            self.patch_template(
+                [replaced("/spec/updateStrategy", ON_DELETE), *suspend_hooks(self.target.flag)]
+            ),
             *self._set_existing(),
             "wait_until observed",
             f'[ "$(flag_in {self.replica})" = {existing} ] || {delete}',

@@ -14,7 +14,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_pod_volume
+from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_plain_start, check_pod_volume
 from replace_etcd.preflight.storage.volume import check_files
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
@@ -142,3 +142,22 @@ def test_manual_instructions_touch_pod_and_flag_only_after_the_removal(volume, b
     assert "delete pod" not in before
     assert TARGET.flag.path not in before
     assert after.count("delete pod kube-etcd-1") == (2 if volume.outlives_pod and not by_image else 1)
+
+
+@pytest.mark.parametrize(
+    ("joins_by_itself", "lifecycles", "words"),
+    [
+        (False, {}, None),
+        (True, {}, "the image adds"),
+        (False, {"/lifecycle": {}}, "a preStop hook may remove"),
+    ],
+)
+async def test_scripts_that_change_members_need_a_claim(joins_by_itself, lifecycles, words):
+    state = state_on(EMPTY_DIR)
+    state.joins_by_itself, state.flag = (
+        joins_by_itself,
+        TARGET.flag.model_copy(update={"lifecycles": lifecycles}),
+    )
+    await check_plain_start(state)
+    found = [(check.verdict, words in check.evidence) for check in state.findings.checks]
+    assert found == ([(Verdict.REFUSE, True)] if words else [])
