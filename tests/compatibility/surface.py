@@ -93,7 +93,8 @@ def of_the_settings():
     for module in classes.modules():
         importlib.import_module(module)
     found = [each for each in _below(BaseSettings) if each.__module__.startswith("replace_etcd.")]
-    return {str(each.model_config["env_prefix"]): each.model_json_schema() for each in found}
+    public = [each for each in found if not each.__name__.startswith("_")]
+    return {str(each.model_config["env_prefix"]): each.model_json_schema() for each in public}
 
 
 def _below(kind):

@@ -7,7 +7,8 @@ import pytest
 
 from lab.fixture import facts_of
 from lab.options import LabOptions
-from tests.support.product import NAMESPACE, ProductHarness, product_in_lab
+from replace_etcd.temporal.replacements import has_worker
+from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, until
 
 pytestmark = pytest.mark.needs("time")
 # The record has one name for every product, because the janitor and the worker's role find it by that name.
@@ -18,11 +19,12 @@ FOREIGN = re.compile(
 
 
 async def outputs(product: ProductHarness) -> dict[str, tuple[int | None, str]]:
+    await until(lambda: has_worker(product.client, "replace-etcd"))
     found = {}
     for command in ("discover", "survey", "doctor", "plan"):
         code, output, errors = await product.run_cli(command, "--user-cluster", NAMESPACE, COLUMNS="1000")
         assert FOREIGN.findall(output + errors) == []
-        found[command] = code, output
+        found[command] = code, output + errors
     return found
 
 

@@ -111,7 +111,10 @@ def silent(etcd: ScriptedEtcd) -> None:
         ),
         (
             compacted,
-            ["hashkv of kube-etcd-1, kube-etcd-0, kube-etcd-2 could not be compared at one revision"],
+            [
+                "hashkv of kube-etcd-1, kube-etcd-0, kube-etcd-2 could not be compared at one revision: kube-etcd-1 is"
+                " compacted at 1, kube-etcd-2 at 2"
+            ],
         ),
         (alarm, ["alarms: NOSPACE of c, CORRUPT of all"]),
         (one_fewer, ["2 started voters of 2 members, not 3", "the new member b is not listed"]),

@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.models.etcd_diagnosis import Cure
-from tests.unit.diagnosis.test_judge import DAMAGED, LISTED, answering, crashed, diagnosed
+from tests.unit.diagnosis.examples import DAMAGED, LISTED, answering, crashed, diagnosed
 
 DOWN = (crashed(DAMAGED, ordinal=1), crashed(DAMAGED, ordinal=2))
 LEARNER = LISTED[1].model_copy(update={"learner": True})

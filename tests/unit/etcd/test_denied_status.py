@@ -172,7 +172,9 @@ async def test_survey_does_not_count_unready_members_that_deny_as_failed(thoroug
         etcd.objects["pods", name]["status"]["conditions"] = []
     pods = await read_member_pods(tools, {(NAMESPACE, name): "kube-etcd" for name in NAMES}, {""})
     survey = EtcdSurvey(tools.settings, EtcdClient(tools), pods, {"node": True}, tools)
-    hosted = HostedEtcd.model_construct(namespace=NAMESPACE, name="kube-etcd", container="kube-etcd")
+    hosted = HostedEtcd.model_construct(
+        namespace=NAMESPACE, name="kube-etcd", container="kube-etcd", replicas=3
+    )
     found = await survey.read(hosted, stateful_set, thoroughly=thoroughly)
     assert found.replacement is Replacement.UNCLEAR
     assert_no_false_alarm(found.why + found.diagnosis.summary)

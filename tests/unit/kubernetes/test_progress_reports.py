@@ -25,7 +25,7 @@ class FakeNode:
         self.tries = 0
 
     async def find(self, *_: Any, **__: Any) -> list[dict[str, Any]]:
-        owner = [{"kind": "ReplicaSet", "controller": True}]
+        owner = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
         return [
             {"metadata": {"name": name, "namespace": "x", "uid": name, "ownerReferences": owner}, "spec": {}}
             for name in self.names

@@ -95,4 +95,6 @@ def test_workers_of_every_release_compute_the_same_digest(fields: dict[str, Any]
 
 
 def test_the_example_with_every_field_is_complete() -> None:
-    assert {*EVERY_FIELD, "removal_marker", "member_id_file"} == set(ReplacementTarget.model_fields)
+    assert {*EVERY_FIELD, "removal_marker", "member_id_file", "pod_volume"} == set(
+        ReplacementTarget.model_fields
+    )

@@ -25,7 +25,7 @@ from replace_etcd.record.template_guard import _restoring_patch
 from replace_etcd.settings import Settings
 from tests.support.records import record
 from tests.support.script import TARGET
-from tests.unit.preflight.test_new_pod import STATE, bitnami, not_ok, only, template_of
+from tests.unit.preflight.planning import STATE, bitnami, not_ok, only, template_of
 
 ADDS = "etcdctl member add"
 LIFECYCLE = "/spec/template/spec/containers/0/lifecycle"
