@@ -86,7 +86,7 @@ class ReplaceFailedReplicas:
             await replicas.find()
             self._audit_replica_count()
         while found := replicas.at(Stage.FOUND)[:PLANS_AT_ONCE]:
-            await replicas.plan(found)
+            await replicas.plan_all(found)
             self._publish()
             await self._continue_as_new_if_needed()
         planned = replicas.at(Stage.PLANNED)

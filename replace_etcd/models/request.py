@@ -4,7 +4,7 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Annotated
 
-from pydantic import Field, StringConstraints
+from pydantic import ConfigDict, Field, StringConstraints
 
 from replace_etcd.models import Input
 
@@ -148,6 +148,10 @@ class SignedReason(Input):
 
 class NodeDown(SignedReason):
     """The argument of the update `confirm_node_down`."""
+
+    model_config = ConfigDict(
+        from_attributes=True
+    )  # a field of this type also accepts a plain `SignedReason`
 
     out_of_service: bool = Field(
         default=False,

@@ -18,9 +18,10 @@ from activities.preflight import PreflightActivities
 from activities.template_guard import GuardActivities as Guard
 from replace_etcd import compat
 from replace_etcd.errors import MoreToPutBack
+from replace_etcd.models.failed_replicas import ApprovedPlan
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Pins
-from replace_etcd.models.request import Limits, ReplacementRequest
+from replace_etcd.models.request import Approval, Limits, ReplacementRequest, Word
 from replace_etcd.runtime.aliases import _accept_old_keywords
 from replace_etcd.step import step
 from replace_etcd.temporal.task_queues import waits_of
@@ -67,6 +68,13 @@ async def test_an_activity_takes_its_input_by_the_old_keyword():
     _accept_old_keywords(Activities, compat.KEYWORDS)
     with pytest.raises(MoreToPutBack, match=TARGET.node):
         await ActivityEnvironment().run(Activities().cordon, order=Order(pins=TARGET, fence=FENCE))
+
+
+def test_a_confirmation_is_still_given_as_a_signed_reason():
+    approved = ApprovedPlan(
+        digest="d", approval=Approval(approver="ann"), node_down=Word(by="ann", reason="off")
+    )
+    assert approved.node_down.model_dump() == {"by": "ann", "reason": "off"}
 
 
 def test_a_method_takes_the_old_keywords():

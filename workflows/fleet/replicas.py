@@ -129,9 +129,9 @@ class FailedReplicas:
             return f"{refused} were refused or rolled back"
         return ""
 
-    async def plan(self, rows: list[FailedReplica]) -> None:
+    async def plan_all(self, rows: list[FailedReplica]) -> None:
         """Plan these replicas concurrently. If free volumes are short, the most endangered replicas get them."""
-        for row, volumes in zip(rows, await asyncio.gather(*map(self._plan, rows)), strict=True):
+        for row, volumes in zip(rows, await asyncio.gather(*map(self.plan, rows)), strict=True):
             if not volumes:
                 continue
             demand = VolumeDemand(volumes=volumes)
@@ -141,7 +141,7 @@ class FailedReplicas:
                 row.end(Outcome.REFUSED, NO_VOLUME_LEFT, workflow.now())
                 self._ended(row)
 
-    async def _plan(self, row: FailedReplica) -> list[str]:
+    async def plan(self, row: FailedReplica) -> list[str]:
         """Run the preflight for one replica, and return the free volumes of which it needs one.
 
         A replica whose plan is refused ends here.
