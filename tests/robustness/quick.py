@@ -24,6 +24,10 @@ ELSEWHERE = {
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "the janitor has tests of its own",
     "delete_old_data": "needs a log, which the model lacks; comes after the verification, and may be left undone",
+    **dict.fromkeys(
+        ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),
+        "the model has data only on claims; tests/nodes/test_without_claim.py interrupts these steps",
+    ),
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",
     "survey_etcd": "only reads, in a workflow of its own",
