@@ -26,7 +26,7 @@ ELSEWHERE = {
     "delete_old_data": "needs a log, which the model lacks; comes after the verification, and may be left undone",
     **dict.fromkeys(
         ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),
-        "the model has data only on claims; tests/nodes/test_without_claim.py interrupts these steps",
+        "the model has data only on claims; tests/nodes/test_without_claim.py has a few interruptions",
     ),
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",

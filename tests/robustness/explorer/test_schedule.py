@@ -34,7 +34,8 @@ def test_every_replica_damage_and_policy_occurs() -> None:
 def test_every_step_of_the_product_is_a_moment() -> None:
     """A step that is not named here would never be met."""
     conditional = {"disarm_alarm_of_removed_member", "note_hold", "stand_guard", "delete_pod_of_dead_node"}
-    conditional |= {"release_volume_claim", "delete_old_data"}
+    conditional |= {"release_volume_claim", "delete_old_data", "taint_dead_node", "wait_for_moved_pod"}
+    conditional |= {"stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"}  # only without a claim
     assert FORWARD_STEPS - conditional <= set(STEPS)
     occurred = {moment.step for seed in SEEDS for moment, _ in schedule_of(seed).faults}
     assert set(STEPS) <= occurred
