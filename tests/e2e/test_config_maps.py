@@ -42,7 +42,7 @@ async def test_everything_is_rolled_back_before_the_removal(tmp_path: Path) -> N
     as_before(report)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_next_worker_recreates_a_deleted_copy_before_the_new_member_starts(tmp_path: Path) -> None:
     """Without the copy, the pod would wait forever."""
     async with product_in_lab(LAB, tmp_path) as product:

@@ -180,7 +180,7 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     assert [member.healthy for member in report.members] == [True] * 5
 
 
-@pytest.mark.needs("kubectl")
+@pytest.mark.needs("time", "kubectl")
 @pytest.mark.parametrize("kubernetes", [REAL])
 async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path, kubernetes):
     """The new member must not be removed, and has not recovered; if somebody removes it, the next run adds it again."""

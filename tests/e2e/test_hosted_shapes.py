@@ -19,7 +19,6 @@ from tests.support.waiting import until
 IN_CI = {
     ("kcp", "real"),
     ("bitnami", "simulated"),
-    ("kubermatic", "simulated"),
 }
 MEMBERS = {("kamaji", "simulated"): 5, ("karmada", "real"): 7}
 """Where there are not three."""
@@ -34,7 +33,7 @@ RESOURCES = (
 
 
 def parameters() -> list[Any]:
-    """Every shape on both control planes; CI covers each kind of access and each kind of rollback."""
+    """Every shape on both control planes; CI runs one shape for each of the two ways in which a member is added."""
     return [
         pytest.param(
             shape,

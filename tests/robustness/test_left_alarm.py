@@ -17,7 +17,7 @@ from tests.support.faults.real_etcd import RealCluster
     ("etcd", "fault"),
     [
         pytest.param(ModelCluster, Fault.TERMINATED, marks=pytest.mark.needs("time")),
-        pytest.param(RealCluster, Fault.JANITOR, marks=pytest.mark.needs("minutes")),
+        pytest.param(RealCluster, Fault.JANITOR, marks=pytest.mark.needs("time")),
     ],
 )
 async def test_a_run_that_ends_with_the_removal_leaves_the_alarm_to_the_next_one(

@@ -67,15 +67,15 @@ FALLBACK = tuple(replace(variant, kubernetes="simulated") for variant in EVERY_R
 IN_CI = (
     *EVERY_RUN,
     Variant("simulated", "kube-etcd-0", "corrupt-wal", "Parallel", "keep", BY_VARIABLE),
-    Variant("simulated", "kube-etcd-0", "corrupt-db", "Parallel", "delete", IN_ENVIRONMENT),
     Variant("real", "kube-etcd-2", "corrupt-db", "OrderedReady", "delete", MANY_SHAPES),
     Variant("simulated", "kube-etcd-0", "hang", "Parallel", "keep", ("flag-by-config-map-key",)),
-    Variant("real", "kube-etcd-2", "wipe", "Parallel", "keep", ("config-file",), {"drain": "replica"}),
-    Variant("real", "kube-etcd-1", "hang", "OrderedReady", "delete", ("options-in-config-map",)),
 )
 PAIRWISE = (
     *IN_CI,
     *FALLBACK,
+    Variant("simulated", "kube-etcd-0", "corrupt-db", "Parallel", "delete", IN_ENVIRONMENT),
+    Variant("real", "kube-etcd-2", "wipe", "Parallel", "keep", ("config-file",), {"drain": "replica"}),
+    Variant("real", "kube-etcd-1", "hang", "OrderedReady", "delete", ("options-in-config-map",)),
     Variant("simulated", "kube-etcd-2", "hang", "OrderedReady", "keep", MANY_SHAPES),
     Variant("simulated", "kube-etcd-1", "corrupt-wal", "Parallel", "keep", (), {"drain": "replica"}),
     Variant("simulated", "kube-etcd-1", "corrupt-db", "Parallel", "keep", (), {"join_as": "learner"}),
