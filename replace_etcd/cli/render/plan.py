@@ -20,7 +20,7 @@ COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "red"}
 WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
 
 
-def print_plan(console: Console, plan: Plan) -> None:
+def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
     """Print the diagnosis, all checks, the steps and the pods of the drain.
 
     A plan that was refused before the members were queried has no diagnosis, and leads with the evidence of its first
@@ -30,18 +30,20 @@ def print_plan(console: Console, plan: Plan) -> None:
         _print_line(console, plan.refusals[0].evidence, "bold")
         console.print()
     print_diagnosis(console, plan.diagnosis)
-    print_checks(console, plan.checks)
+    print_checks(console, [check for check in plan.checks if verbose or check.verdict is not Verdict.OK])
     _print_actions(console, plan.actions)
     _print_drain(console, plan.drained)
 
 
-def print_plan_to_approve(console: Console, progress: Progress) -> None:
+def print_plan_to_approve(console: Console, progress: Progress, *, verbose: bool = False) -> None:
     """If the run waits for approval, print the diagnosis, the warnings, the steps, and the pods to be evicted."""
     if progress.waiting_for != "approval":
         return
     console.print()
     print_diagnosis(console, progress.diagnosis)
-    print_checks(console, [check for check in progress.verdicts if check.verdict is not Verdict.OK])
+    print_checks(
+        console, [check for check in progress.verdicts if verbose or check.verdict is not Verdict.OK]
+    )
     _print_actions(console, progress.actions)
     _print_drain(console, [pod for pod in progress.drained if pod.evict])
 

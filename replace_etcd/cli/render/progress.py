@@ -6,7 +6,8 @@ Finished steps are printed once, above the status line, so that they remain in t
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from textwrap import shorten
 from types import TracebackType
@@ -74,9 +75,11 @@ class ProgressView:
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
         *,
         workflow_id: str = "",
+        verbose: bool = False,
     ) -> None:
         self._narrator = narrator
         self._workflow_id = workflow_id
+        self._verbose = verbose
         self._now = now
         self._progress: Progress | None = None
         self._attempt: AttemptStatus | None = None
@@ -84,13 +87,8 @@ class ProgressView:
         self._printed_steps = 0
         self._printed_question: object = None
         self._long_step = _LongStep()
-        console = narrator.console
         self._spinner = Spinner("line")
-        self._live = (
-            Live(console=console, get_renderable=self._status_line, refresh_per_second=8, transient=True)
-            if console.is_terminal
-            else None
-        )
+        self._live = self._new_live() if narrator.console.is_terminal else None
 
     def __enter__(self) -> Self:
         if self._live:
@@ -103,11 +101,30 @@ class ProgressView:
         if self._live:
             self._live.stop()
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Turn the status line off, so that a question can be asked in the terminal."""
+        live = self._live if self._live and self._live.is_started else None
+        if live:
+            live.stop()
+        try:
+            yield
+        finally:
+            if live:
+                self._live = self._new_live()  # a restarted `Live` would erase as many lines as it last had
+                self._live.start()
+
+    def _new_live(self) -> Live:
+        console = self._narrator.console
+        return Live(console=console, get_renderable=self._status_line, refresh_per_second=8, transient=True)
+
     def say(self, text: str) -> None:
         """Print one line of plain text."""
         self._narrator.say(text)
 
-    def update(self, progress: Progress | None, attempt: AttemptStatus | None = None) -> None:
+    def update(
+        self, progress: Progress | None, attempt: AttemptStatus | None = None, *, with_answers: bool = True
+    ) -> None:
         """Print the changes since the last update; `progress` is None if the worker does not answer."""
         if (progress is not None) != self._worker_answers:
             self._worker_answers = progress is not None
@@ -121,7 +138,7 @@ class ProgressView:
         if self._live is None and seconds is not None:
             for line in self._long_step.lines(progress, attempt, seconds):
                 self._narrator.markup(line)
-        self._print_question(progress)
+        self._print_question(progress if with_answers else progress.model_copy(update={"choices": []}))
 
     def finished(self, steps: list[Step]) -> None:
         """Print the steps that were not printed before."""
@@ -132,7 +149,7 @@ class ProgressView:
     def _print_question(self, progress: Progress) -> None:
         question = (progress.waiting_for, progress.deadline)
         if progress.waiting_for and question != self._printed_question:
-            print_plan_to_approve(self._narrator.console, progress)
+            print_plan_to_approve(self._narrator.console, progress, verbose=self._verbose)
             for line in question_lines(self._workflow_id, progress):
                 self._narrator.markup(line)
         self._printed_question = question

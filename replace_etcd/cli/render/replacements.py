@@ -69,7 +69,12 @@ def print_heading(console: Console, described: WorkflowExecutionDescription) -> 
 
 
 def print_progress(
-    console: Console, workflow_id: str, progress: Progress, attempt: AttemptStatus | None
+    console: Console,
+    workflow_id: str,
+    progress: Progress,
+    attempt: AttemptStatus | None,
+    *,
+    verbose: bool = False,
 ) -> None:
     """Print the phase, the finished steps, the current step, and any decision that the run waits for."""
     console.print(f"phase: {progress.phase.value}", markup=False)
@@ -78,7 +83,7 @@ def print_progress(
         since = progress.current_since or datetime.now(UTC)
         seconds = (datetime.now(UTC) - since).total_seconds()
         console.print(f"now: {progress.current} for {seconds:.1f} s{attempt_note(attempt)}", soft_wrap=True)
-    print_plan_to_approve(console, progress)
+    print_plan_to_approve(console, progress, verbose=verbose)
     for line in question_lines(workflow_id, progress):
         console.print(line, soft_wrap=True)
 
@@ -89,13 +94,13 @@ def print_steps(console: Console, steps: Sequence[Step]) -> None:
         console.print(step_line(step), soft_wrap=True)
 
 
-def print_ending(console: Console, ending: Ending) -> None:
+def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> None:
     """Print the plan of a planned or refused run, then the outcome, its reason, and the changes left in place."""
     if ending.outcome is None:
         return
     result = ending.result
     if result and result.plan and ending.outcome in (Outcome.PLANNED, Outcome.REFUSED):
-        print_plan(console, result.plan)
+        print_plan(console, result.plan, verbose=verbose)
     if result and result.plan and ending.outcome is Outcome.REFUSED and result.plan.is_needless:
         console.print(f"[b green]{NOTHING_TO_REPLACE}[/]")
         return
