@@ -1,4 +1,4 @@
-"""The entry point of `replace-etcd`, and the list of its commands.
+"""The entry points `replace-etcd` and `kubectl replace-etcd`, and the list of their commands.
 
 The module of a command is imported only when that command is used. `replace-etcd --help` needs only the summaries
 below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
@@ -6,13 +6,15 @@ below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from importlib import import_module
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import typer
 from typer.core import TyperCommand
 
+from replace_etcd.cli import invocation
 from replace_etcd.cli.render.help import App, PlainGroup, Row
 from replace_etcd.runtime.process import run_and_exit
 
@@ -58,19 +60,27 @@ SECTIONS = {
     },
 }
 COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
+LEADING_FLAGS = ("--local", "-A", "--all-namespaces")
+LEADING_OPTIONS = (
+    *("--kubeconfig", "--context", "-n", "--namespace", "-o", "--output"),
+    *("--admin-cluster", "--address", "--temporal-namespace", "--profile", "--config-file"),
+)
 
 
 class _LazyCommands(Mapping[str, Any]):
     """The commands by name. Looking up a command imports its module."""
 
     def __getitem__(self, name: str) -> Any:
+        from replace_etcd.cli.common_options import with_common_options  # noqa: PLC0415 - not needed for --help
+
         module, _, attribute = COMMANDS[name].source.partition(":")
         definition = getattr(import_module(f"replace_etcd.cli.commands.{module}"), attribute)
+        complete = partial(with_common_options, is_kubectl=invocation.is_kubectl())
         parent = App()
         if isinstance(definition, App):
-            parent.add_typer(definition, name=name)
+            parent.add_typer(definition.map_commands(complete), name=name)
         else:
-            parent.command(name)(definition)
+            parent.command(name)(complete(definition))
         return typer.main.get_group(parent).commands[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -86,6 +96,15 @@ class _LazyGroup(PlainGroup):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.commands = _LazyCommands()  # type: ignore[assignment]
+
+    def main(
+        self, args: Sequence[str] | None = None, prog_name: str | None = None, *more: Any, **rest: Any
+    ) -> Any:
+        invocation.begin(self.name or invocation.PROGRAM, None if args is None else list(args))
+        return super().main(args, prog_name, *more, **rest)
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, _with_command_first(args))
 
     def command_rows(self) -> list[tuple[str, Row]]:
         return [
@@ -103,22 +122,62 @@ class _LazyGroup(PlainGroup):
             ctx.command = self
 
 
-app = App(cls=_LazyGroup, name="replace-etcd", no_args_is_help=True)
+def _with_command_first(words: list[str]) -> list[str]:
+    """Move the options that stand before the command behind it: kubectl takes its options on either side."""
+    count = 0
+    while count < len(words):
+        option, equals, _ = words[count].partition("=")
+        if option not in LEADING_FLAGS + LEADING_OPTIONS:
+            break
+        count += 1 if equals or option in LEADING_FLAGS else 2
+    leading, command = words[:count], words[count:]
+    end = command.index("--") if "--" in command else len(command)
+    return [*command[:end], *leading, *command[end:]] if command else words
 
 
-@app.callback()
-def _describe() -> None:
-    """Replaces a failed etcd member of a kubeception user cluster, as a durable Temporal workflow.
+def _print_version(is_wanted: bool) -> None:
+    if is_wanted:
+        from importlib.metadata import version  # noqa: PLC0415 - slow to import
 
-    Begin with plan, which changes nothing. Then start the replacement, watch it,
-    and answer if it waits for a decision.
+        typer.echo(f"replace-etcd {version('replace-etcd')}")
+        raise typer.Exit
+
+
+def _describe(
+    _version: Annotated[
+        bool, typer.Option("--version", help="Print the version.", callback=_print_version, is_eager=True)
+    ] = False,
+) -> None:
+    """Replaces a failed member of any etcd in a StatefulSet, as a durable Temporal workflow.
+
+    Begin with diagnose, which only reads and needs nothing but a kubeconfig. Then
+    start the replacement: with --local on this machine, else on a shared worker.
+    As a kubectl plugin, every command is local unless a Temporal is configured.
 
     Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
     3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or
-    interrupted; 130 Ctrl-C (a replacement that has started continues).
+    interrupted; 130 Ctrl-C (a replacement on a shared worker continues).
     """
+
+
+def _entry_point(program: str) -> App:
+    settings = {"help_option_names": ["--help", "-h"]}
+    built = App(cls=_LazyGroup, name=program, no_args_is_help=True, context_settings=settings)
+    built.callback()(_describe)
+    return built
+
+
+app = _entry_point(invocation.PROGRAM)
+kubectl_app = _entry_point(invocation.KUBECTL)
 
 
 def main() -> None:
     """The entry point of the script `replace-etcd`."""
     run_and_exit(app)
+
+
+def kubectl_main() -> None:
+    """The entry point of the script `kubectl-replace_etcd`, which kubectl runs for `kubectl replace-etcd`."""
+    run_and_exit(
+        partial(kubectl_app, prog_name=invocation.KUBECTL, complete_var="_KUBECTL_REPLACE_ETCD_COMPLETE")
+    )

@@ -9,8 +9,6 @@ import asyncio
 import contextlib
 import os
 
-from replace_etcd.temporal import replacements, search_attributes, service
-
 TIMEOUT_SECONDS = 1.5
 MAX_REPLACEMENTS = 200
 
@@ -37,6 +35,9 @@ def _complete(incomplete: str, condition: str) -> list[str]:
 
 
 def _list_user_clusters(condition: str) -> list[str]:
+    # Every command imports this module, and `diagnose` starts faster without Temporal's SDK.
+    from replace_etcd.temporal import replacements, search_attributes, service  # noqa: PLC0415
+
     async def query() -> list[str]:
         client = await service.connect()
         runs = client.list_workflows(

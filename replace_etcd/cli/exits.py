@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Any
 import typer
 from rich.console import Console
 
+from replace_etcd.cli import invocation
+
 if TYPE_CHECKING:
     from replace_etcd.temporal.replacements import Ending
 
@@ -65,7 +67,8 @@ class CliError(Exception):
 
 def print_message(message: str) -> None:
     """Print a message on standard error, so that standard output contains only the result."""
-    Console(stderr=True, soft_wrap=True, highlight=False).print(f"replace-etcd: {message}", markup=False)
+    console = Console(stderr=True, soft_wrap=True, highlight=False, emoji=False)
+    console.print(f"replace-etcd: {invocation.as_typed(message)}", markup=False)
 
 
 def async_command(on_interrupt: str = "interrupted") -> Callable[[AsyncBody], Callable[..., None]]:
@@ -91,7 +94,7 @@ def run_command(command: Coroutine[Any, Any, int], *, on_interrupt: str = "inter
     try:
         code = asyncio.run(_run_until_signal(command, on_interrupt))
     except CliError as error:
-        print_message(str(error))
+        print_message(invocation.with_namespace_hint(str(error)))
         code = error.code
     except KeyboardInterrupt:  # a Ctrl-C before the signal handlers were installed
         code = 128 + signal.SIGINT

@@ -6,14 +6,12 @@ tests/unit/cli/test_options.py checks that they agree.
 
 from __future__ import annotations
 
-import functools
 import getpass
-import inspect
-import os
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import Flag, auto
 from pathlib import Path
-from typing import Annotated, Any, Literal, get_type_hints
+from typing import Annotated, Any, Literal
 
 import typer
 
@@ -98,6 +96,18 @@ Drain = Annotated[
 ]
 
 
+class Reach(Flag):
+    """What a command connects to. It determines which common options the command takes."""
+
+    NOTHING = 0
+    TEMPORAL = auto()
+    ADMIN_CLUSTER = auto()
+    """One of several admin clusters that share a Temporal and an audit."""
+    LOCAL = auto()
+    """With `--local`: the Temporal and the audit that this user has for the cluster of the kubeconfig."""
+    KUBERNETES = auto()
+
+
 @dataclass(frozen=True)
 class LabChoice:
     """The options of a lab as the user typed them; `LabOptions` validates them when the command runs."""
@@ -127,90 +137,17 @@ def login_name() -> str | None:
         return None
 
 
-# The options that locate Temporal have the same names as in the `temporal` CLI. Each sets an environment variable, so
-# that this command line, the worker and the `temporal` CLI read the same configuration. TLS and the API key have no
-# option: they come from `TEMPORAL_TLS_...` and `TEMPORAL_API_KEY`.
-TEMPORAL_PANEL = "Temporal (TLS, API key: TEMPORAL_..., or the config file)"
+def _reaches(reach: Reach) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """A decorator that marks a command; `common_options` adds the options for that mark."""
+
+    def mark(command: Callable[..., None]) -> Callable[..., None]:
+        command.reach = reach | getattr(command, "reach", Reach.NOTHING)  # type: ignore[attr-defined]
+        return command
+
+    return mark
 
 
-def _temporal_option(name: str, metavar: str, text: str, *short: str) -> Any:
-    variable = f"TEMPORAL_{name.upper().replace('-', '_')}"
-
-    def set_variable(value: str | None) -> str | None:
-        """Set the variable in a callback: shell completion runs the callbacks of options, but not the command."""
-        if value is not None:
-            os.environ[variable] = value
-        return value
-
-    return Annotated[
-        str | None,
-        typer.Option(
-            f"--{name}",
-            *short,
-            metavar=metavar,
-            help=f"{text} ({variable}).",
-            rich_help_panel=TEMPORAL_PANEL,
-            callback=set_variable,
-            show_default=False,
-        ),
-    ]
-
-
-def _set_admin_cluster(value: str | None) -> str | None:
-    """Select an admin cluster. If it differs from the environment's, drop the environment's task queue too."""
-    if value is not None and value != os.environ.get("REPLACE_ETCD_ADMIN_CLUSTER"):
-        os.environ["REPLACE_ETCD_ADMIN_CLUSTER"] = value
-        os.environ.pop("REPLACE_ETCD_TASK_QUEUE", None)
-    return value
-
-
-def _admin_cluster(panel: str | None = None) -> Any:
-    return Annotated[
-        str | None,
-        typer.Option(
-            "--admin-cluster",
-            metavar="NAME",
-            help="Admin cluster to use, if several share one Temporal (REPLACE_ETCD_ADMIN_CLUSTER).",
-            rich_help_panel=panel,
-            callback=_set_admin_cluster,
-            show_default=False,
-        ),
-    ]
-
-
-TEMPORAL_OPTIONS = {
-    "admin_cluster": _admin_cluster(TEMPORAL_PANEL),
-    "address": _temporal_option("address", "HOST:PORT", "Temporal's address, localhost:7233 by default"),
-    "namespace": _temporal_option("namespace", "NAMESPACE", "Temporal's namespace", "-n"),
-    "profile": _temporal_option("profile", "NAME", "Profile in the config file"),
-    "config_file": _temporal_option("config-file", "FILE", "Config file of the temporal CLI"),
-}
-
-
-def with_temporal_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add `--admin-cluster` and the options that locate Temporal to a command."""
-    return _with_options(command, TEMPORAL_OPTIONS)
-
-
-def with_admin_cluster(command: Callable[..., None]) -> Callable[..., None]:
-    """Add only `--admin-cluster`, for commands that do not connect to Temporal."""
-    return _with_options(command, {"admin_cluster": _admin_cluster()})
-
-
-def _with_options(command: Callable[..., None], options: dict[str, Any]) -> Callable[..., None]:
-    """Add options to the signature of a command. Their values are not passed to the command."""
-
-    @functools.wraps(command)
-    def wrapped(**given: Any) -> None:
-        command(**{name: value for name, value in given.items() if name not in options})
-
-    signature = inspect.signature(command)
-    hints = get_type_hints(command, include_extras=True) | options
-    added = [
-        inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation)
-        for name, annotation in options.items()
-    ]
-    parameters = [each.replace(annotation=hints[each.name]) for each in signature.parameters.values()]
-    wrapped.__signature__ = signature.replace(parameters=[*parameters, *added])  # type: ignore[attr-defined]
-    wrapped.__annotations__ = hints
-    return wrapped
+with_temporal_options = _reaches(Reach.TEMPORAL | Reach.ADMIN_CLUSTER | Reach.LOCAL)
+with_service_options = _reaches(Reach.TEMPORAL | Reach.ADMIN_CLUSTER)
+with_admin_cluster = _reaches(Reach.ADMIN_CLUSTER | Reach.LOCAL)
+with_cluster_options = _reaches(Reach.KUBERNETES)

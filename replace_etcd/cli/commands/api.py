@@ -15,7 +15,7 @@ from pydantic import ValidationError
 from replace_etcd.api import tokens
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
-from replace_etcd.cli.options import with_temporal_options
+from replace_etcd.cli.options import with_service_options
 from replace_etcd.cli.render.help import App
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
@@ -32,7 +32,7 @@ app = App(invoke_without_command=True)
 
 
 @app.callback()
-@with_temporal_options
+@with_service_options
 def serve(context: typer.Context, *, listen: Listen = None) -> None:
     """Serve the HTTP API for incident tooling until Ctrl-C or SIGTERM.
 

@@ -6,6 +6,7 @@ Typer's own help needs a large part of rich and a Markdown parser, which doubles
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from typing import Any
 
 import typer
@@ -26,6 +27,19 @@ class App(typer.Typer):
     def command(self, name: str | None = None, **options: Any) -> Callable[[Any], Any]:
         """Register a command, as Typer does, but with plain help."""
         return super().command(name, cls=_Command, **options)
+
+    def map_commands(self, change: Callable[[Any], Any]) -> App:
+        """Return a copy in which the function of each command, and of the group, has been passed through `change`."""
+
+        def changed(info: Any) -> Any:
+            info = copy(info)
+            info.callback = change(info.callback)
+            return info
+
+        other = copy(self)
+        other.registered_commands = [*map(changed, self.registered_commands)]
+        other.registered_callback = self.registered_callback and changed(self.registered_callback)
+        return other
 
 
 class _Command(TyperCommand):

@@ -1,0 +1,226 @@
+"""The options that every command takes in the same way, added to its signature in one place.
+
+A command declares only its own options. The options here select the cluster and the Temporal, give `-o json` for
+`--json`, and accept the user cluster both as an argument and as an option. Under kubectl, `-n` and `-A` select
+Kubernetes namespaces; in `replace-etcd`, the released `-n` is Temporal's namespace.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Annotated, Any, Literal, get_args, get_type_hints
+
+import typer
+
+from replace_etcd.cli import completion, invocation
+from replace_etcd.cli.exits import CliError, print_message
+from replace_etcd.cli.options import Reach
+
+CLUSTER_PANEL = "Cluster"
+TEMPORAL_PANEL = "Temporal (TLS, API key: TEMPORAL_..., or the config file)"
+KUBECONFIG_OPTIONS = ("--kubeconfig", "--context")
+
+Command = Callable[..., None]
+Given = dict[str, Any]
+
+
+def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
+    """Return the command with the common options in its signature. The command receives only its own parameters."""
+    reach: Reach = getattr(command, "reach", Reach.NOTHING)
+    hints = get_type_hints(command, include_extras=True)
+    own = {
+        name: each.replace(annotation=hints[name], kind=inspect.Parameter.KEYWORD_ONLY)
+        for name, each in inspect.signature(command).parameters.items()
+    }
+    has_kubectl_flags = is_kubectl or reach is Reach.KUBERNETES
+    user_cluster = _UserCluster.of(own, has_kubectl_flags=has_kubectl_flags) if reach else None
+    added = (user_cluster.parameters() if user_cluster else {}) | _output(own) | _selectors(reach, is_kubectl)
+    parameters = own | {
+        name: inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
+        for name, (annotation, default) in added.items()
+    }
+
+    @functools.wraps(command)
+    def wrapped(**given: Any) -> None:
+        try:
+            _check_selectors(reach)
+            if user_cluster:
+                user_cluster.resolve(given, is_kubectl=is_kubectl)
+        except CliError as error:
+            print_message(invocation.with_namespace_hint(str(error)))
+            raise typer.Exit(error.code) from None
+        if given.get("output_format") == "json":
+            given["as_json"] = True
+        elif given.get("output_format") == "wide":
+            given["wide"] = True
+        command(**{name: given[name] for name in own})
+
+    wrapped.__signature__ = inspect.Signature(list(parameters.values()))  # type: ignore[attr-defined]
+    wrapped.__annotations__ = {name: each.annotation for name, each in parameters.items()}
+    return wrapped
+
+
+class _UserCluster:
+    """The parameter by which a command takes its user cluster, in each form in which a user may give it."""
+
+    def __init__(self, own: dict[str, inspect.Parameter], name: str, *, has_kubectl_flags: bool) -> None:
+        self._own, self._name, self._has_kubectl_flags = own, name, has_kubectl_flags
+        self._declared = get_args(own[name].annotation)[1]
+        self._is_required = own[name].default is inspect.Parameter.empty
+
+    @classmethod
+    def of(cls, own: dict[str, inspect.Parameter], *, has_kubectl_flags: bool) -> _UserCluster | None:
+        """A command calls the parameter `user_cluster`, or `name` if it may also name a run."""
+        name = next((name for name in ("user_cluster", "name") if name in own), None)
+        return cls(own, name, has_kubectl_flags=has_kubectl_flags) if name else None
+
+    def parameters(self) -> dict[str, tuple[Any, Any]]:
+        """The argument, the option and `-A`, each with its annotation and its default."""
+        argument = typer.Argument(
+            metavar=self._declared.metavar if self._is_required else "USER_CLUSTER",
+            help=self._declared.help,
+            autocompletion=self._declared.autocompletion,
+            show_default=False,
+        )
+        option = typer.Option(
+            "--user-cluster",
+            *(("--namespace", "-n") if self._has_kubectl_flags else ()),
+            metavar="NAMESPACE",
+            help="The same as the argument.",
+            autocompletion=self._declared.autocompletion or completion.user_clusters,
+            show_default=False,
+        )
+        found: dict[str, tuple[Any, Any]] = {
+            self._name: (Annotated[str | None, argument], None),
+            "user_cluster_option": (Annotated[str | None, option], None),
+        }
+        if self._has_kubectl_flags and not self._is_required:
+            text = "The same as --all-failed." if "all_failed" in self._own else "Look in every namespace."
+            flag = typer.Option("--all-namespaces", "-A", help=text)
+            found["all_namespaces"] = (Annotated[bool, flag], False)
+        return found
+
+    def resolve(self, given: Given, *, is_kubectl: bool) -> None:
+        """Put the user cluster into the command's own parameter. Under kubectl, the context has the default."""
+        argument, option = given[self._name], given["user_cluster_option"]
+        if None not in (argument, option) and argument != option:
+            raise CliError(f"two user clusters were given, {argument} and {option}; give one")
+        chosen = option if argument is None else argument
+        if given.get("all_namespaces"):
+            if "all_failed" in self._own:
+                given["all_failed"] = True  # with a user cluster, the request is refused
+            else:
+                chosen = None  # as in kubectl, -A overrides -n
+        elif chosen is None and is_kubectl and not any(map(given.get, ("all_failed", "node", "input_text"))):
+            chosen = _namespace_of_context()
+        if chosen is None and self._is_required:
+            raise CliError("the user cluster is missing; give its namespace as the argument")
+        if chosen is not None:
+            invocation.note_user_cluster()
+        given[self._name] = chosen
+
+
+def _namespace_of_context() -> str:
+    """The namespace that kubectl would use without `-n`."""
+    from replace_etcd.kubernetes.client import kubeconfig  # noqa: PLC0415 - slow to import, and rarely needed
+
+    try:
+        merged = kubeconfig.read_kubeconfig(os.environ.get("KUBECONFIG") or "~/.kube/config")
+        return merged.context(os.environ.get("REPLACE_ETCD_CONTEXT")).text("namespace") or "default"
+    except kubeconfig.ConfigException as error:
+        raise CliError(f"no namespace was given with -n, and the kubeconfig names none: {error}") from None
+
+
+def _output(own: dict[str, inspect.Parameter]) -> dict[str, tuple[Any, Any]]:
+    if "as_json" not in own:
+        return {}
+    formats = Literal["json", "wide"] if "wide" in own else Literal["json"]
+    option = typer.Option("--output", "-o", help="Output format, as in kubectl.", show_default=False)
+    return {"output_format": (Annotated[formats | None, option], None)}
+
+
+def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
+    """The options that select the cluster and the Temporal.
+
+    Each sets an environment variable, so that this command line, the worker and the `temporal` CLI read the same
+    configuration. TLS and the API key have no option: they come from `TEMPORAL_TLS_...` and `TEMPORAL_API_KEY`.
+    """
+    found: dict[str, Any] = {}
+    if reach & (Reach.KUBERNETES | Reach.LOCAL):
+        found["kubeconfig"] = _variable("KUBECONFIG", "FILE", "Kubeconfig file", "--kubeconfig")
+        found["kube_context"] = _variable("REPLACE_ETCD_CONTEXT", "NAME", "Kubeconfig context", "--context")
+    if Reach.ADMIN_CLUSTER in reach:
+        text = "Admin cluster to use, if several share one Temporal"
+        found["admin_cluster"] = _variable("REPLACE_ETCD_ADMIN_CLUSTER", "NAME", text, "--admin-cluster")
+    if Reach.TEMPORAL in reach:
+        namespace = ("--temporal-namespace",) if is_kubectl else ("--namespace", "-n", "--temporal-namespace")
+        found |= {
+            "address": _variable(
+                "TEMPORAL_ADDRESS", "HOST:PORT", "Temporal's address, localhost:7233 by default", "--address"
+            ),
+            "namespace": _variable("TEMPORAL_NAMESPACE", "NAMESPACE", "Temporal's namespace", *namespace),
+            "profile": _variable("TEMPORAL_PROFILE", "NAME", "Profile in the config file", "--profile"),
+            "config_file": _variable(
+                "TEMPORAL_CONFIG_FILE", "FILE", "Config file of the temporal CLI", "--config-file"
+            ),
+        }
+    local = {"local": (_local_option(), False)} if Reach.LOCAL in reach else {}
+    return local | {name: (annotation, None) for name, annotation in found.items()}
+
+
+def _local_option() -> Any:
+    def set_local(value: bool) -> bool:
+        if value:
+            os.environ[invocation.LOCAL] = "1"
+            invocation.note_selector("--local")
+        return value
+
+    text = (
+        f"Use the kubeconfig and a Temporal on this machine, instead of a shared worker ({invocation.LOCAL})."
+    )
+    return Annotated[
+        bool, typer.Option("--local", help=text, rich_help_panel=CLUSTER_PANEL, callback=set_local)
+    ]
+
+
+def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
+    def set_variable(value: str | None) -> str | None:
+        """Set the variable in a callback: shell completion runs the callbacks of options, but not the command."""
+        if value is not None:
+            if variable == "REPLACE_ETCD_ADMIN_CLUSTER" and value != os.environ.get(variable):
+                with suppress(KeyError):  # that task queue belongs to the admin cluster of the environment
+                    del os.environ["REPLACE_ETCD_TASK_QUEUE"]
+            os.environ[variable] = value
+            invocation.note_selector(flags[0], value)
+        return value
+
+    return Annotated[
+        str | None,
+        typer.Option(
+            *flags,
+            metavar=metavar,
+            help=f"{text} ({variable}).",
+            rich_help_panel=CLUSTER_PANEL if flags[0] in KUBECONFIG_OPTIONS else TEMPORAL_PANEL,
+            callback=set_variable,
+            show_default=False,
+        ),
+    ]
+
+
+def _check_selectors(reach: Reach) -> None:
+    """Refuse an option that would be ignored: the command would then act on another cluster than the user selected."""
+    if Reach.LOCAL not in reach or Reach.KUBERNETES in reach:
+        return
+    typed = [option for option in invocation.selectors() if option != "--local"]
+    if invocation.is_local():
+        if ignored := [option for option in typed if option not in KUBECONFIG_OPTIONS]:
+            raise CliError(f"{ignored[0]} selects a shared Temporal, but this command runs locally")
+    elif ignored := [option for option in typed if option in KUBECONFIG_OPTIONS]:
+        raise CliError(
+            f"{ignored[0]} selects the cluster only together with --local. Without --local, the command goes to a"
+            " shared worker, which has its own kubeconfig; --admin-cluster selects that worker"
+        )

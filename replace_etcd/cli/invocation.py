@@ -1,0 +1,117 @@
+"""How the user called the command line: by which entry point, for which cluster, and with which Temporal.
+
+Messages name the next command as `replace-etcd COMMAND --user-cluster NAMESPACE`. `as_typed` rewrites that command for
+this invocation, so that the copied command reaches the same cluster and the same Temporal.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+import tomllib
+from dataclasses import dataclass, field
+from pathlib import Path
+
+PROGRAM, KUBECTL = "replace-etcd", "kubectl replace-etcd"
+LOCAL = "REPLACE_ETCD_LOCAL"
+TEMPORAL_VARIABLES = ("TEMPORAL_ADDRESS", "TEMPORAL_NAMESPACE", "TEMPORAL_PROFILE", "TEMPORAL_CONFIG_FILE")
+CLUSTER_COMMANDS = (
+    *("diagnose", "plan", "start", "recover", "take-over", "approve", "decline", "resolve", "abort"),
+    *("confirm-node-down", "watch", "status", "list", "doctor", "discover", "survey", "audit", "worker"),
+)
+_COMMAND = re.compile(
+    rf"(?<![\w./-])(?<!kubectl ){PROGRAM} (?P<command>(?:{'|'.join(CLUSTER_COMMANDS)})(?![\w-]))(?P<rest>[^\n;`]*)"
+)
+
+
+@dataclass
+class _Invocation:
+    program: str = PROGRAM
+    words: list[str] = field(default_factory=list)
+    selectors: dict[str, list[str]] = field(default_factory=dict)
+    """The typed options that select the cluster or the Temporal, by name."""
+    has_user_cluster: bool = False
+
+
+_current = _Invocation()
+
+
+def begin(program: str, typed: list[str] | None) -> None:
+    """Note the entry point and the arguments, before they are parsed."""
+    _current.program, _current.selectors, _current.has_user_cluster = program, {}, False
+    _current.words = list(sys.argv[1:] if typed is None else typed)
+
+
+def note_selector(option: str, *value: str) -> None:
+    """Note an option that every following command must repeat, such as `--context`."""
+    _current.selectors[option] = [option, *value]
+
+
+def note_user_cluster() -> None:
+    """Note that a user cluster was given, so `-n` was not mistaken for it."""
+    _current.has_user_cluster = True
+
+
+def selectors() -> list[str]:
+    """The typed options that select the cluster or the Temporal."""
+    return list(_current.selectors)
+
+
+def with_namespace_hint(error: str) -> str:
+    """Add a hint to an error if `-n`, which is Temporal's namespace, may have been meant as kubectl's `-n`."""
+    if _current.has_user_cluster or "--namespace" not in _current.selectors:
+        return error
+    name = shlex.quote(_current.selectors["--namespace"][1])
+    return (
+        f"{error}\nIn {PROGRAM}, -n is Temporal's namespace. If {name} is a Kubernetes namespace, write instead:"
+        f"\n  --user-cluster {name}"
+    )
+
+
+def words() -> list[str]:
+    """The arguments as the user typed them, without the program."""
+    return list(_current.words)
+
+
+def program() -> str:
+    """`replace-etcd` or `kubectl replace-etcd`."""
+    return _current.program
+
+
+def is_kubectl() -> bool:
+    """Whether the command runs as a kubectl plugin."""
+    return _current.program == KUBECTL
+
+
+def is_local() -> bool:
+    """Whether the command starts its own Temporal: with `--local`, or as a plugin with no Temporal configured."""
+    if chosen := os.environ.get(LOCAL, "").strip().lower():
+        return chosen not in ("0", "false", "no", "off")
+    return is_kubectl() and not _is_temporal_configured()
+
+
+def _is_temporal_configured() -> bool:
+    """Whether a variable or the default profile of the `temporal` CLI's config file names a Temporal."""
+    if any(os.environ.get(name) for name in TEMPORAL_VARIABLES):
+        return True
+    home = Path.home() / ("Library/Application Support" if sys.platform == "darwin" else ".config")
+    file = Path(os.environ.get("XDG_CONFIG_HOME") or home) / "temporalio" / "temporal.toml"
+    try:
+        return "default" in tomllib.loads(file.read_text("utf-8-sig")).get("profile", {})
+    except FileNotFoundError:
+        return False
+    except (OSError, ValueError):  # the connection reads the file, too, and reports what is wrong with it
+        return True
+
+
+def as_typed(text: str) -> str:
+    """Rewrite each `replace-etcd COMMAND` in a text for this invocation. Rewriting twice changes nothing more."""
+    return _COMMAND.sub(_rewrite, text)
+
+
+def _rewrite(found: re.Match[str]) -> str:
+    typed = [each for option, each in _current.selectors.items() if option not in found["rest"].split()]
+    rest = found["rest"].replace(" --user-cluster ", " -n ") if is_kubectl() else found["rest"]
+    return " ".join([_current.program, *map(shlex.join, typed), found["command"]]) + as_typed(rest)
