@@ -21,6 +21,7 @@ from replace_etcd.api import (
 from replace_etcd.api.middleware import ApiMiddleware
 from replace_etcd.api.problems import Problem, ProblemBody
 from replace_etcd.api.services import Services
+from replace_etcd.models.invalid import requirement
 
 DESCRIPTION = """Starts, shows and answers replacements of failed etcd members, and turns alerts into plans.
 
@@ -77,9 +78,10 @@ def invalid_input(error: RequestValidationError) -> Problem:
     if any(each["type"] == "json_invalid" for each in errors):
         return Problem(400, "not-json", "the body is not JSON")
     fields = [
-        {"field": ".".join(str(part) for part in each["loc"]), "message": each["msg"]} for each in errors
+        {"field": ".".join(str(part) for part in each["loc"]), "message": requirement(each)}
+        for each in errors
     ]
-    detail = "; ".join(f"{field['field']}: {field['message'].lower()}" for field in fields)
+    detail = "; ".join(f"{field['field']}: {field['message']}" for field in fields)
     return Problem(422, "invalid-input", detail, errors=fields)
 
 

@@ -23,6 +23,7 @@ from replace_etcd.api.services import Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import Role, Token
 from replace_etcd.models import Message
+from replace_etcd.runtime.text_file import read_text
 
 SOURCE = "pagerduty"
 SIGNATURE = "x-pagerduty-signature"
@@ -177,9 +178,9 @@ def _secrets(path: Path | None) -> list[str]:
 def read_secrets(path: Path) -> list[str]:
     """The signing secrets in a file, one per line; raises ValueError if the file has none."""
     try:
-        secrets = [line.strip() for line in path.read_text().splitlines() if line.strip()]
-    except (OSError, UnicodeDecodeError) as error:
-        raise ValueError(f"cannot read the PagerDuty secrets in {path}: {error}") from None
+        secrets = [line.strip() for line in read_text(path).splitlines() if line.strip()]
+    except OSError as error:
+        raise ValueError(f"cannot read the PagerDuty secrets in {path}: {error.strerror}") from None
     if not secrets:
         raise ValueError(f"{path} has no PagerDuty secret: write one secret per line")
     return secrets

@@ -21,6 +21,7 @@ from pathlib import Path
 import structlog
 
 from replace_etcd.runtime.file_stamp import file_stamp
+from replace_etcd.runtime.text_file import read_text
 
 PREFIX = "retcd_"  # lets scanners for leaked secrets recognise one
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
@@ -142,10 +143,9 @@ def _read(path: Path) -> list[Token]:
         "set REPLACE_ETCD_API_TOKENS_FILE, and add a token with: replace-etcd api token NAME --role read"
     )
     try:
-        tokens = parse(path.read_text(), path)
-    except (OSError, UnicodeDecodeError) as error:
-        why = os.strerror(error.errno or 0) if isinstance(error, OSError) else "it is not text"
-        raise BadTokens(f"cannot read the tokens in {path}: {why}; {way_out}") from None
+        tokens = parse(read_text(path), path)
+    except OSError as error:
+        raise BadTokens(f"cannot read the tokens in {path}: {error.strerror}; {way_out}") from None
     if not tokens:
         raise BadTokens(f"{path} has no token; {way_out}")
     return tokens

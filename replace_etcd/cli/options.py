@@ -9,6 +9,7 @@ from __future__ import annotations
 import getpass
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from enum import Flag, auto
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -16,6 +17,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from replace_etcd.cli import completion
+from replace_etcd.models.durations import EXAMPLES, parse_duration
 
 FaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang"]
 JoinAsName = Literal["auto", "learner", "voter"]
@@ -127,6 +129,31 @@ def run_name(complete: Callable[[str], list[str]]) -> Any:
         autocompletion=complete,
         show_default=False,
     )
+
+
+def parse_time(text: str) -> datetime:
+    """A time in ISO 8601, in UTC unless it names a zone; or a duration, which means that long ago."""
+    try:
+        if (ago := parse_duration(text)) is not None:
+            return datetime.now(UTC) - ago
+        given = datetime.fromisoformat(text.strip())
+        return given.astimezone(UTC) if given.tzinfo else given.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
+        raise typer.BadParameter(
+            f"{text!r} is neither {EXAMPLES} nor a time such as 2026-01-31T03:00"
+        ) from None
+
+
+def _time_option(text: str) -> Any:
+    return typer.Option(parser=parse_time, metavar="2h|TIME", help=text, show_default=False)
+
+
+Since = Annotated[
+    datetime | None, _time_option("Only replacements started since then, or since that long ago.")
+]
+Until = Annotated[
+    datetime | None, _time_option("Only replacements started before then, or before that long ago.")
+]
 
 
 def login_name() -> str | None:

@@ -18,6 +18,7 @@ from replace_etcd.cli.options import login_name
 from replace_etcd.models import Input
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.runtime.text_file import read_text
 from replace_etcd.temporal.details import invalid_input
 
 I = TypeVar("I", bound=Input)  # noqa: E741
@@ -44,11 +45,11 @@ def read_input(text: str | None) -> dict[str, Any]:
     source = text
     try:
         if text.startswith("@"):
-            source = Path(text[1:]).read_text()
-        given = json.loads(source)
+            source = read_text(Path(text[1:]).expanduser())
+        given = json.loads(source.removeprefix("\ufeff"))
     except OSError as error:
         raise CliError(f"--input: cannot read {text[1:]}: {error.strerror}") from None
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise CliError(f"--input is not JSON: {error}; write a JSON object or @FILE") from None
     if not isinstance(given, dict):
         raise CliError('--input must be a JSON object such as {"user_cluster": "user-cluster-1"}')

@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import ConfigDict, Field, StringConstraints
 
 from replace_etcd.models import Input
+from replace_etcd.models.durations import WithUnits
 
 # Names of namespaces and pods are DNS labels (https://kubernetes.io/docs/concepts/overview/working-with-objects/names/).
 DNS_LABEL = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -22,7 +23,7 @@ NOT_WRITABLE = r"\x00-\x08\x0b-\x1f\x7f"
 WRITABLE = rf"^[^{NOT_WRITABLE}]*$"
 FreeText = Annotated[str, StringConstraints(max_length=1000, pattern=WRITABLE)]
 Who = Annotated[str, StringConstraints(min_length=1, max_length=1000, pattern=WRITABLE)]
-Limit = Annotated[timedelta, Field(gt=timedelta(0), le=timedelta(days=30))]
+Limit = Annotated[timedelta, Field(gt=timedelta(0), le=timedelta(days=30)), WithUnits]
 
 
 class JoinAs(StrEnum):
@@ -53,7 +54,7 @@ class DrainMode(StrEnum):
 
 
 class Limits(Input):
-    """How long a replacement waits for people and for the cluster (ISO 8601 durations or seconds)."""
+    """How long a replacement waits for people and for the cluster (`2h`, an ISO 8601 duration, or seconds)."""
 
     approval: Limit = timedelta(hours=24)
     hold: Limit = timedelta(hours=72)

@@ -7,6 +7,7 @@ from pydantic import BaseModel, ValidationError
 
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.invalid import problems
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
@@ -232,12 +233,7 @@ def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str
 
 def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementRequest) -> str:
     """Return the error message for invalid input: each invalid field with the reason, and the names of all fields."""
-    problems = []
-    for problem in error.errors(include_url=False, include_context=False):
-        field = ".".join(str(part) for part in problem["loc"]) or "the input"
-        given = "" if problem["type"] in ("missing", "extra_forbidden") else f" (given: {problem['input']!r})"
-        problems.append(f"{field}: {problem['msg'].lower()}{given}")
     fields = kind.model_fields
     required = ", ".join(name for name, field in fields.items() if field.is_required())
     known = ", ".join(fields) + (f"; {required} is required" if required else "")
-    return f"invalid input: {'; '.join(problems)}. The fields are: {known}"
+    return f"invalid input: {'; '.join(problems(error, kind))}\nThe fields are: {known}"

@@ -31,6 +31,7 @@ from replace_etcd.temporal.described_runs import TemporalRuns
 from replace_etcd.temporal.encryption import LARGEST_OVERHEAD, Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
 from replace_etcd.temporal.outages import TRANSIENT_STATUSES
+from replace_etcd.temporal.sdk_errors import in_words
 from replace_etcd.temporal.text_limits import TextLimits
 
 __all__ = [
@@ -59,7 +60,10 @@ async def connect(runtime: Runtime | None = None, *, compresses: bool = False) -
 
     If `REPLACE_ETCD_ENCRYPTION_KEYS_FILE` is set, the client and its workers encrypt the payloads that they send.
     """
-    config: dict[str, Any] = dict(ClientConfig.load_client_connect_config())
+    try:
+        config: dict[str, Any] = dict(ClientConfig.load_client_connect_config())
+    except (OSError, RuntimeError, ValueError) as error:
+        raise NotReady(f"Temporal's configuration cannot be read: {str(error).strip()}") from error
     address = config.setdefault("target_host", "localhost:7233")
     keys = encryption_keys()
     try:
@@ -69,15 +73,17 @@ async def connect(runtime: Runtime | None = None, *, compresses: bool = False) -
             interceptors=[TextLimits(LARGEST_OVERHEAD if keys else 0)],
             runtime=runtime,
         )
+    except ValueError as error:
+        raise NotReady(f"the configuration for Temporal at {address} is not valid: {error}") from error
     except RuntimeError as error:
         if any(status in str(error) for status in REFUSED_IDENTITY):
             raise NotReady(
-                f"Temporal at {address} does not accept this identity: {error}; set TEMPORAL_API_KEY, or"
+                f"Temporal at {address} does not accept this identity: {in_words(error)}; set TEMPORAL_API_KEY, or"
                 " TEMPORAL_TLS_CLIENT_CERT_PATH and TEMPORAL_TLS_CLIENT_KEY_PATH"
             ) from error
         raise NotReady(
-            f"Temporal does not answer at {address}: {error}; set TEMPORAL_ADDRESS, and TEMPORAL_TLS_... if it asks"
-            " for TLS or a certificate"
+            f"Temporal does not answer at {address}: {in_words(error)}; set TEMPORAL_ADDRESS, and"
+            " TEMPORAL_TLS_... if it asks for TLS or a certificate"
         ) from error
 
 

@@ -12,7 +12,7 @@ from tests.support.scripted_worker import ScriptedWorker
 @pytest.mark.parametrize(
     ("submitted", "words"),
     [
-        ({"failed_replica": "kube-etcd-1"}, ["user_cluster", "field required"]),
+        ({"failed_replica": "kube-etcd-1"}, ["user_cluster", "is missing"]),
         (
             {"user_cluster": "user-cluster-1", "failed_replcia": "kube-etcd-1"},
             ["failed_replcia", "failed_replica"],

@@ -191,7 +191,7 @@ class TestByHand:
             ({"take_over": "x"}, "take_over must be a non-empty reason, and requires user_cluster"),
             ({**ONE, "take_over": " "}, "take_over must be a non-empty reason"),
             ({"user_cluster": "Not A Name"}, "user_cluster"),
-            ({"usercluster": "x"}, "usercluster: extra inputs are not permitted"),
+            ({"usercluster": "x"}, "usercluster: is not a known field; did you mean user_cluster?"),
         ],
     )
     async def test_wrong_input_fails_at_once(

@@ -17,6 +17,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
 from replace_etcd.cli.options import with_service_options
 from replace_etcd.cli.render.help import App
+from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
@@ -101,15 +102,8 @@ def _settings(listen: str | None) -> tuple[ApiSettings, Settings]:
         settings, shared = ApiSettings(**given), Settings()  # type: ignore[arg-type]
     except ValidationError as error:
         prefix = PREFIX if error.title == ApiSettings.__name__ else "REPLACE_ETCD_"
-        raise ValueError(
-            "; ".join(_describe_problem(problem, prefix) for problem in error.errors())
-        ) from None
+        raise ValueError(invalid_setting(error, prefix)) from None
     return settings, shared
-
-
-def _describe_problem(problem: object, prefix: str) -> str:
-    location, message = problem["loc"], problem["msg"].removeprefix("Value error, ")  # type: ignore[index]
-    return f"{prefix}{str(location[0]).upper()}: {message}" if location else message
 
 
 def _create_token(name: str, roles: Sequence[str], file: Path | None) -> int:

@@ -36,6 +36,7 @@ from replace_etcd.cli.options import (
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.lab import print_lab_status
 from replace_etcd.cli.render.progress import Narrator
+from replace_etcd.models.invalid import requirement
 
 if TYPE_CHECKING:
     from lab.client import LabClient
@@ -149,7 +150,7 @@ def lab_options(choice: LabChoice) -> LabOptions:
     except ValidationError as error:
         problem = error.errors(include_url=False)[0]
         option = str(problem["loc"][0]).replace("_", "-")
-        raise CliError(f"--{option}: {problem['msg'].removeprefix('Value error, ')}") from None
+        raise CliError(f"--{option}: {requirement(problem)}") from None
 
 
 @asynccontextmanager

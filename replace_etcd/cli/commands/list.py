@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import Annotated
 
 import typer
@@ -16,7 +15,7 @@ from temporalio.common import SearchAttributeKey
 
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.cli import connection, options
-from replace_etcd.cli.exits import CliError, Exit, async_command
+from replace_etcd.cli.exits import Exit, async_command
 from replace_etcd.cli.options import Text
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.replacements import print_list
@@ -27,18 +26,11 @@ from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 
 INTERRUPTED = "interrupted"
 MAX_CONCURRENT_REQUESTS = 8
-SECONDS = {"m": 60, "h": 3600, "d": 86400, "w": 604800}
 
 Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")]
 RequestedBy = Annotated[Text, typer.Option(help="Only replacements that this person requested.")]
 Outcome = Annotated[
     options.OutcomeName | None, typer.Option(help="Only replacements with this outcome.", show_default=False)
-]
-Since = Annotated[
-    Text,
-    typer.Option(
-        metavar="7d|12h|30m", help="Only replacements started within this time.", show_default=False
-    ),
 ]
 
 
@@ -53,7 +45,7 @@ class Filters:
     outcome: str | None = None
     running: bool = False
     closed: bool = False
-    since: str | None = None
+    since: datetime | None = None
     plans: bool = True
     task_queue: str | None = None
 
@@ -69,7 +61,7 @@ async def list_replacements(
     outcome: Outcome = None,
     running_only: Annotated[bool, typer.Option("--running", help="Only running replacements.")] = False,
     closed_only: Annotated[bool, typer.Option("--closed", help="Only replacements that have ended.")] = False,
-    since: Since = None,
+    since: options.Since = None,
     plans: Annotated[bool, typer.Option("--plans/--no-plans", help="Include plans (dry runs).")] = True,
     limit: Annotated[int, typer.Option(min=1, help="Maximum number to list, the newest first.")] = 50,
     as_json: options.AsJson = False,
@@ -89,7 +81,7 @@ async def list_replacements(
     settings = connection.settings()
     if settings.admin_cluster:
         filters = replace(filters, task_queue=settings.task_queue)
-    query = query_of(filters, datetime.now(UTC))
+    query = query_of(filters)
     async with connection.connect() as client:
         runs = [run async for run in client.list_workflows(query, limit=limit)]
         people = await _requesters(client, runs) if as_json else ()
@@ -111,7 +103,7 @@ async def _requesters(client: Client, runs: Sequence[WorkflowExecution]) -> Sequ
     return await gather(*map(ask, runs))
 
 
-def query_of(filters: Filters, now: datetime) -> str:
+def query_of(filters: Filters) -> str:
     """Build Temporal's list filter (https://docs.temporal.io/list-filter)."""
     keys: list[tuple[SearchAttributeKey[str], str | None]] = [
         (attributes.USER_CLUSTER, filters.user_cluster),
@@ -127,7 +119,7 @@ def query_of(filters: Filters, now: datetime) -> str:
     if filters.running != filters.closed:
         terms.append(f"ExecutionStatus {'=' if filters.running else '!='} 'Running'")
     if filters.since is not None:
-        terms.append(f"StartTime > '{(now - _duration(filters.since)).isoformat()}'")
+        terms.append(f"StartTime > '{filters.since.isoformat()}'")
     if filters.task_queue is not None:
         terms.append(f"TaskQueue = {_literal(filters.task_queue)}")
     if not filters.plans:
@@ -142,10 +134,3 @@ def _literal(value: str) -> str:
     """
     escaped = value.replace("\\", "\\\\").replace("'", "\\'")
     return f"'{escaped}'"
-
-
-def _duration(text: str) -> timedelta:
-    found = re.fullmatch(r"(\d{1,5})([mhdw])", text)
-    if found is None:
-        raise CliError(f"--since: {text!r} is not a duration such as 30m, 12h, 7d or 2w")
-    return timedelta(seconds=int(found[1]) * SECONDS[found[2]])

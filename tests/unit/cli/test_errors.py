@@ -26,7 +26,7 @@ HERE = ["--user-cluster", "user-cluster-1"]
         (["start", "--input", "@no-such-file"], "--input: cannot read no-such-file"),
         (
             ["start", *HERE, "--input", '{"replica": "kube-etcd-1"}'],
-            "replica: extra inputs are not permitted",
+            "replica: is not a known field; did you mean failed_replica?",
         ),
         (
             ["demo", "--replica", "kube-etcd-7"],

@@ -1,0 +1,108 @@
+"""Says what is wrong with an input or a setting, without pydantic's names of classes, types and patterns."""
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from pydantic import BaseModel, ValidationError
+
+from replace_etcd.models.durations import EXAMPLES
+from replace_etcd.models.near import did_you_mean
+
+LONGEST_QUOTE = 80
+_EXPECTED = {
+    "string": "text",
+    "bool": "true or false",
+    "int": "a whole number",
+    "float": "a number",
+    "finite": "a number",
+    "time_delta": EXAMPLES,
+    "datetime": "a time such as 2026-01-31T03:00:00Z",
+    "date": "a date such as 2026-01-31",
+    "timezone": "a time with its zone, such as 2026-01-31T03:00:00Z",
+    "list": "a list",
+    "tuple": "a list",
+    "model": "a JSON object",
+    "dict": "a JSON object",
+    "path": "a path",
+}
+_FIELDS = {"missing": "is missing", "extra_forbidden": "is not a known field"}
+_LIMITS = {
+    "greater_than": "must be more than {gt}",
+    "greater_than_equal": "must be at least {ge}",
+    "less_than": "must be less than {lt}",
+    "less_than_equal": "must be at most {le}",
+    "string_too_long": "must be at most {max_length} characters long",
+    "too_long": "must have at most {max_length} items",
+    "too_short": "must have at least {min_length} items",
+}
+_PATTERNS = {  # by a part that only this pattern has
+    "-[0-9]+$": "must be the name of a StatefulSet's pod, such as etcd-1",
+    "[-.a-z0-9]": "must consist of lower-case letters, digits, '-' and '.'",
+    "[-a-z0-9]": "must consist of lower-case letters, digits and '-', and begin and end with a letter or digit",
+    r"\x00": "must not contain control characters",
+    r":\d+$": "must be HOST:PORT",
+    "[^/]+/[^/]+": "must be NAMESPACE/NAME",
+}
+
+
+def problems(error: ValidationError, model: type[BaseModel] | None = None) -> list[str]:
+    """One sentence for each invalid field. With the model, an unknown field gets a suggestion."""
+    return [
+        f"{'.'.join(map(str, each['loc'])) or 'the input'}: {problem(each, _fields(model, each['loc'][:-1]))}"
+        for each in error.errors(include_url=False)
+    ]
+
+
+def invalid_setting(error: ValidationError, prefix: str = "REPLACE_ETCD_") -> str:
+    """Name each invalid environment variable. The values are not quoted, because some are secrets."""
+    return "; ".join(
+        (f"{prefix}{str(each['loc'][0]).upper()}: " if each["loc"] else "") + requirement(each)
+        for each in error.errors(include_url=False)
+    )
+
+
+def problem(found: Mapping[str, Any], known_fields: Iterable[str] = ()) -> str:
+    """What one of pydantic's errors requires of its field, and the value that was given."""
+    if found["type"] == "missing":
+        return requirement(found)
+    if found["type"] == "extra_forbidden":
+        return requirement(found) + did_you_mean(str(found["loc"][-1]), known_fields)
+    given = json.dumps(found.get("input"), default=str, ensure_ascii=False)
+    given = given if len(given) <= LONGEST_QUOTE else f"{given[:LONGEST_QUOTE]}..."
+    return f"{requirement(found)} (given: {given})"
+
+
+def requirement(found: Mapping[str, Any]) -> str:
+    """What one of pydantic's errors requires of its field, without the value."""
+    kind, context = found["type"], found.get("ctx") or {}
+    if kind in ("enum", "literal_error"):
+        return f"must be {context['expected']}".replace("'", "")
+    if kind == "string_pattern_mismatch":
+        return _pattern_in_words(context["pattern"])
+    if kind == "string_too_short":
+        return (
+            f"must be at least {n} characters long"
+            if (n := context["min_length"]) > 1
+            else "must not be empty"
+        )
+    if kind in _LIMITS:
+        return _LIMITS[kind].format_map(context)
+    if expected := next((words for name, words in _EXPECTED.items() if kind.startswith(f"{name}_")), None):
+        return f"must be {expected}"
+    return _FIELDS.get(kind) or str(context.get("error") or found["msg"])
+
+
+def _pattern_in_words(pattern: str) -> str:
+    words = next((words for part, words in _PATTERNS.items() if part in pattern), None)
+    choices = pattern.strip("^$()").split("|")
+    return words or (f"must be one of {', '.join(choices)}" if len(choices) > 1 else f"must match {pattern}")
+
+
+def _fields(model: type[BaseModel] | None, path: Iterable[int | str]) -> list[str]:
+    """The fields of the model, or of the nested model at this path."""
+    inner: Any = model
+    for name in path:
+        field = getattr(inner, "model_fields", {}).get(name)
+        inner = field and field.annotation
+    return list(getattr(inner, "model_fields", ()))
