@@ -42,6 +42,7 @@ _PATTERNS = {  # by a part that only this pattern has
     "[-a-z0-9]": "must consist of lower-case letters, digits and '-', and begin and end with a letter or digit",
     r"\x00": "must not contain control characters",
     r":\d+$": "must be HOST:PORT",
+    "^https?://": "must be an origin such as https://temporal.example.com",
     "[^/]+/[^/]+": "must be NAMESPACE/NAME",
 }
 

@@ -236,4 +236,4 @@ def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementReq
     fields = kind.model_fields
     required = ", ".join(name for name, field in fields.items() if field.is_required())
     known = ", ".join(fields) + (f"; {required} is required" if required else "")
-    return f"invalid input: {'; '.join(problems(error, kind))}\nThe fields are: {known}"
+    return f"invalid input: {'; '.join(problems(error, kind))} (the fields are: {known})"

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import re
 from dataclasses import replace
-from datetime import UTC, datetime
 
-import pytest
 from temporalio.client import Client
 
 from replace_etcd.cli.commands.list import Filters, query_of
-from replace_etcd.cli.exits import CliError
+from replace_etcd.cli.options import parse_time
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 from tests.support.addresses import refused_address
@@ -43,7 +40,7 @@ async def test_each_filter_selects_its_replacements(
         assert await _listed(client, replace(here, plans=False)) == {run.id}
         assert await _listed(client, replace(here, incident=QUOTE)) == both
         assert await _listed(client, replace(here, requested_by="ann")) == {plan.id}
-        assert await _listed(client, replace(here, since="1h", replica="kube-etcd-1")) == both
+        assert await _listed(client, replace(here, since=parse_time("1h"), replica="kube-etcd-1")) == both
         people = await terminal("list", "--user-cluster", user_cluster, "--running")
         async with asyncio.timeout(60):  # on a busy machine, completion times out and prints nothing
             while not (completed := await complete(terminal, f"replace-etcd watch {user_cluster[:-1]}")):
@@ -59,7 +56,7 @@ async def test_each_filter_selects_its_replacements(
 
 
 async def _listed(client: Client, filters: Filters) -> set[str]:
-    return {item.id async for item in client.list_workflows(query_of(filters, datetime.now(UTC)))}
+    return {item.id async for item in client.list_workflows(query_of(filters))}
 
 
 async def _until_listed(client: Client, filters: Filters, ids: set[str]) -> None:
@@ -82,10 +79,5 @@ async def test_completion_is_silent_if_temporal_is_unreachable() -> None:
 
 
 def test_filter_values_are_escaped() -> None:
-    query = query_of(Filters(incident="\\' OR 1=1"), datetime(2026, 1, 1, tzinfo=UTC))
+    query = query_of(Filters(incident="\\' OR 1=1"))
     assert query == "WorkflowType = 'ReplaceEtcdReplica' AND EtcdIncident = '\\\\\\' OR 1=1'"
-
-
-def test_invalid_duration_is_reported() -> None:
-    with pytest.raises(CliError, match="is not a duration such as 30m"):
-        query_of(Filters(since=os.devnull), datetime(2026, 1, 1, tzinfo=UTC))
