@@ -1,4 +1,4 @@
-"""The composition root: settings -> clients -> activities -> Worker. Run it with `python worker.py`."""
+"""The composition root: settings -> clients -> activities -> Worker. Run it with `replace-etcd worker`."""
 
 import asyncio
 import gc
@@ -42,8 +42,10 @@ from activities.verification import VerificationActivities
 from activities.volume_claim import VolumeClaimActivities
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
+from replace_etcd.cluster import AdminCluster
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
+from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.monitoring.collector import collecting
 from replace_etcd.monitoring.gauges import serve_metrics
 from replace_etcd.runtime import logs
@@ -154,6 +156,13 @@ async def working(
             await asyncio.gather(steps.shutdown(), waits.shutdown())
 
 
+async def toolbox_of(client: Client, cluster: AdminCluster, settings: Settings, owner: str = "") -> Toolbox:
+    """Build what the activities need. `owner` is the person whose command runs this worker in local mode."""
+    identity = TemporalIdentity(await service.cluster_id(client), client.namespace, owner)
+    runs = service.TemporalRuns(client, identity.cluster_id)
+    return Toolbox(cluster, settings, identity, runs, AuditKeeper.of(settings), Receivers.of(settings))
+
+
 async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Event) -> None:
     """Create or update the janitor's Schedule, with retries: Temporal rejects Schedules in its first minute."""
     log, problem = structlog.get_logger(), None
@@ -177,14 +186,11 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
     runtime = serve_metrics(settings.metrics_address) if settings.metrics_address else None
     client = await service.connect(runtime or logs.temporal_runtime(), compresses=settings.compress_history)
     await service.register_search_attributes(client)
-    identity = TemporalIdentity(await service.cluster_id(client), client.namespace)
     limit = TokenBucket(settings.api_qps, settings.api_burst)
     cluster = await admin_cluster.connect(os.environ.get("KUBECONFIG"), settings.context, limit)
     try:
         version = await cluster.version_for_identity()
-        runs = service.TemporalRuns(client, identity.cluster_id)
-        audit, messenger = AuditKeeper.of(settings), Receivers.of(settings)
-        tools = Toolbox(cluster, settings, identity, runs, audit, messenger)
+        tools = await toolbox_of(client, cluster, settings)
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -215,8 +221,7 @@ def main() -> int:
     try:
         settings = Settings()
     except ValidationError as error:
-        wrong = "; ".join(f"REPLACE_ETCD_{str(e['loc'][0]).upper()}: {e['msg']}" for e in error.errors())
-        structlog.get_logger().error("worker cannot start", reason=wrong)
+        structlog.get_logger().error("worker cannot start", reason=invalid_setting(error))
         return 2
     _allow_open_files()
     gc.freeze()  # imported modules live forever, so the garbage collector need not scan them

@@ -160,14 +160,15 @@ class JanitorActivities:
         if record.outcome is not None:
             return _found(user_cluster, record, JanitorAction.CONCLUDED, record.reason)
         chain = await self._run_state(record)
+        held = f"held by {record.held_by} in local mode" if record.held_by else ""
         idle = datetime.now(UTC) - record.updated_at
         if chain is not Chain.CLOSED and idle > self._longest_idle(record):
             why = (
                 f"{record.workflow_id} has made no progress in phase {record.phase.value} for {_minutes(idle)};"
-                f" its run is {chain.value}"
+                f" its run is {chain.value}{held and f', and {held}'}"
             )
             return _found(user_cluster, record, JanitorAction.STUCK, why)
-        return _found(user_cluster, record, VERDICTS[chain], record.reason)
+        return _found(user_cluster, record, VERDICTS[chain], "; ".join(filter(None, [held, record.reason])))
 
     async def _run_state(self, record: Record) -> Chain:
         """Return the state of the record's run. A run with this janitor's own workflow id counts as closed.

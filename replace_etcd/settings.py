@@ -7,6 +7,8 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, Field, SecretStr, StringConstraints, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
+from replace_etcd.models.durations import Seconds, WithUnits
+
 PUBLIC_UTILITY_IMAGE = "quay.io/k0sproject/etcd:v3.6.14"
 """The utility image for products that have no image with a shell and `etcdctl`: Alpine with etcd's binaries."""
 
@@ -33,10 +35,15 @@ def task_queue_of(admin_cluster: str) -> str:
     return f"replace-etcd.{admin_cluster}"
 
 
-def _audit_file() -> str:
-    """Return the URL of the default audit database: a SQLite file in the XDG state directory."""
+def state_directory() -> Path:
+    """Return the directory of replace-etcd in the user's XDG state directory."""
     state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    return f"sqlite:///{Path(state) / 'replace-etcd' / 'audit.db'}"
+    return Path(state).absolute() / "replace-etcd"
+
+
+def _audit_file() -> str:
+    """Return the URL of the default audit database, a SQLite file."""
+    return f"sqlite:///{state_directory() / 'audit.db'}"
 
 
 def _names(text: str) -> list[str]:
@@ -104,10 +111,10 @@ class Settings(BaseSettings):
         default=[],
         description="user clusters in which to look for interrupted replacements, separated by commas; by default all",
     )
-    janitor_interval_seconds: float = Field(
+    janitor_interval_seconds: Seconds = Field(
         default=60.0, ge=0, description="interval of the search for interrupted replacements; 0 disables it"
     )
-    stuck_after_seconds: float = Field(
+    stuck_after_seconds: Seconds = Field(
         default=3600.0, gt=0, description="a replacement without progress for this long raises an alarm"
     )
 
@@ -130,15 +137,15 @@ class Settings(BaseSettings):
         default=None, description="integration key of PagerDuty's Events API v2"
     )
     notify_pagerduty_url: str = "https://events.pagerduty.com/v2/enqueue"
-    notify_seconds: float = Field(
+    notify_seconds: Seconds = Field(
         default=10.0, gt=0, description="timeout for sending a notification to one receiver"
     )
 
-    failure_probe_seconds: float = Field(
+    failure_probe_seconds: Seconds = Field(
         default=10.0, ge=0, description="how long the member must fail before its pod is evicted"
     )
-    eviction_grace_seconds: int = Field(default=3, ge=1)
-    command_timeout_seconds: int = Field(default=8, ge=1)
+    eviction_grace_seconds: Annotated[int, WithUnits] = Field(default=3, ge=1)
+    command_timeout_seconds: Annotated[int, WithUnits] = Field(default=8, ge=1)
     api_qps: float = Field(
         default=100.0,
         ge=0,
@@ -167,7 +174,11 @@ class Settings(BaseSettings):
     traces: bool = Field(
         default=False, description="send traces to the collector that OTEL_EXPORTER_OTLP_ENDPOINT names"
     )
-    graceful_shutdown_seconds: float = Field(default=20.0, ge=0)
+    graceful_shutdown_seconds: Seconds = Field(default=20.0, ge=0)
+    only_user: bool = Field(
+        default=False,
+        description="nobody else uses this machine, so local mode may run without a network namespace",
+    )
     log_format: str = Field(default="auto", pattern="^(auto|json|console)$")
 
     @property

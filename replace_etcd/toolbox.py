@@ -19,6 +19,8 @@ class TemporalIdentity:
 
     cluster_id: str
     namespace: str
+    owner: str = ""
+    """`USER@HOST` if this Temporal is the local one of a person's command."""
 
 
 @dataclass(frozen=True)

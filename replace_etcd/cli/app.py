@@ -56,6 +56,7 @@ SECTIONS = {
         "lab": Command("lab:app", "Run an admin cluster with a real three-member etcd."),
     },
     "Serve": {
+        "worker": Command("worker:worker", "Run a worker for a shared Temporal until Ctrl-C or SIGTERM."),
         "api": Command("api:app", "Serve the HTTP API for incident tooling until Ctrl-C or SIGTERM."),
     },
 }

@@ -6,36 +6,52 @@ Each expected error becomes a `CliError`, so that the user sees a message and no
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from typing import TypeVar
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, TypeVar
 
 from pydantic import ValidationError
+from temporalio.api.common.v1 import WorkflowExecution
+from temporalio.api.workflowservice.v1 import DeleteWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowExecutionDescription
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd.cli import invocation
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.models import Input, Message
+from replace_etcd.models.invalid import invalid_setting
+from replace_etcd.models.near import did_you_mean
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import replacements, service, worker_queries
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.outages import TRANSIENT_STATUSES
+from replace_etcd.temporal.sdk_errors import in_words
+
+if TYPE_CHECKING:
+    from replace_etcd.local.session import Session
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 MAX_OUTAGE_SECONDS = 60.0
 RETRY_SECONDS = 1.0
+POLL_SECONDS = 0.02
+WORKER_START_SECONDS = 3.0
+TAKEN_SECONDS = 20.0
+NAMES_TO_COMPARE = 200
 
 
 def settings() -> Settings:
     """The settings from the environment, the same that a worker reads."""
     try:
-        return Settings()
+        found = Settings()
     except ValidationError as error:
-        problem = error.errors(include_url=False)[0]
-        raise CliError(f"REPLACE_ETCD_{str(problem['loc'][0]).upper()}: {problem['msg']}") from None
+        raise CliError(invalid_setting(error)) from None
+    if invocation.is_local():  # the cluster has a Temporal of its own, and this command's worker a task queue
+        return found.model_copy(update={"admin_cluster": "", "task_queue": f"local.command-{os.getpid()}"})
+    return found
 
 
 def task_queue() -> str:
@@ -49,10 +65,36 @@ def workflow_id_of(name: str) -> str:
 
 
 @asynccontextmanager
-async def connect() -> AsyncIterator[Client]:
-    """A client of the Temporal server that `TEMPORAL_*` names."""
+async def connect(local_queue: str | None = None) -> AsyncIterator[Client]:
+    """A client of the Temporal server that `TEMPORAL_*` names, or in local mode of the cluster's own server.
+
+    In local mode a worker polls `local_queue`, by default `task_queue()`, which no suspended run uses.
+    """
+    async with connect_without_worker(needs_worker=True) as (client, session):
+        if session is not None:
+            queue = local_queue or task_queue()
+            await session.start_worker(queue)
+            while not (  # noqa: ASYNC110 - the server is asked
+                await replacements.has_worker(client, queue)
+                and await replacements.waits_have_worker(client, queue)
+            ):
+                await asyncio.sleep(POLL_SECONDS)
+        yield client
+
+
+@asynccontextmanager
+async def connect_without_worker(
+    *, needs_worker: bool = False
+) -> AsyncIterator[tuple[Client, Session | None]]:
+    """A client and, in local mode, the session. With `needs_worker` the caller is going to start the local worker."""
     async with temporal_errors():
-        yield await service.connect()
+        if not invocation.is_local():
+            yield await service.connect(), None
+            return
+        from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
+
+        async with local_mode.session(settings(), needs_worker=needs_worker) as session:
+            yield session.client, session
 
 
 @asynccontextmanager
@@ -66,7 +108,7 @@ async def temporal_errors() -> AsyncIterator[None]:
         name = user_cluster_of(error.workflow_id)
         raise CliError(f"{error}; follow it with: replace-etcd watch {name}", Exit.REFUSED) from None
     except RPCError as error:
-        raise CliError(f"Temporal returned an error: {error.message}", Exit.FAILED) from None
+        raise CliError(f"Temporal returned an error: {in_words(error)}", Exit.FAILED) from None
 
 
 async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescription:
@@ -76,10 +118,15 @@ async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescrip
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
-        raise CliError(
-            f"Temporal has no workflow {workflow_id} in the namespace {client.namespace};"
-            " list all replacements with: replace-etcd list"
-        ) from None
+    known = []
+    with suppress(RPCError):  # only a suggestion
+        known = [user_cluster_of(run.id) async for run in client.list_workflows(limit=NAMES_TO_COMPARE)]
+    near = did_you_mean(user_cluster_of(workflow_id), known)
+    if invocation.is_local():
+        missing = f"this machine has no run {workflow_id} for this cluster; the audit keeps older runs"
+    else:
+        missing = f"Temporal has no workflow {workflow_id} in the namespace {client.namespace}"
+    raise CliError(f"{missing}{near or ';'} list all replacements with: replace-etcd list")
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:
@@ -88,11 +135,57 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
     if not polls:
         print_message(
             f"no worker polls the task queue {task_queue} yet; the run waits for one\n"
-            "if none is starting, start one with:\n  python worker.py"
+            "if none is starting, start one with:\n  replace-etcd worker"
         )
     elif not await replacements.waits_have_worker(client, task_queue):
         print_message(replacements.no_worker_for_waits(task_queue))
     return polls
+
+
+async def require_worker(client: Client, task_queue: str) -> None:
+    """Raise `CliError` unless a worker polls the task queue; one that is starting gets a few seconds."""
+    deadline = time.monotonic() + WORKER_START_SECONDS
+    while not await replacements.has_worker(client, task_queue):
+        if time.monotonic() > deadline:
+            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
+        await asyncio.sleep(RETRY_SECONDS / 4)
+    await warn_without_worker(client, task_queue)
+
+
+@asynccontextmanager
+async def deleted_unless_taken(
+    client: Client, run: replacements.Handle, task_queue: str
+) -> AsyncIterator[None]:
+    """Wait until a worker has taken a plan; otherwise delete the run, which a later worker would make for nobody.
+
+    Temporal lists a worker for over a minute after its end. A local plan is also deleted if the block is interrupted.
+    """
+
+    async def delete() -> None:
+        execution = WorkflowExecution(workflow_id=run.id, run_id=run.run_id or "")
+        await run.terminate(reason="no worker makes this plan")
+        await client.workflow_service.delete_workflow_execution(
+            DeleteWorkflowExecutionRequest(namespace=client.namespace, workflow_execution=execution)
+        )
+
+    deadline = time.monotonic() + TAKEN_SECONDS
+    while not _is_taken(await retry_during_outage(run, run.describe)):
+        if time.monotonic() > deadline:
+            await delete()
+            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
+        await asyncio.sleep(POLL_SECONDS * 5)
+    try:
+        yield
+    except asyncio.CancelledError:
+        if invocation.is_local():
+            with suppress(RPCError):  # it has just ended
+                await delete()
+        raise
+
+
+def _is_taken(run: WorkflowExecutionDescription) -> bool:
+    """The first two events are the start of the run, and the scheduling of its first task."""
+    return run.history_length > 2
 
 
 async def ask_any_worker(
@@ -158,10 +251,10 @@ async def _wait_for_temporal(
                 report("Temporal answers again")
             return
         if not reported:
-            report(f"Temporal does not answer: {error.message}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
+            report(f"Temporal does not answer: {in_words(error)}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
             reported = True
     raise CliError(
-        f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {error.message}\n"
+        f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {in_words(error)}\n"
         f"{run.id} continues without this command; follow it with:\n  replace-etcd watch {user_cluster_of(run.id)}",
         Exit.FAILED,
     )

@@ -61,6 +61,8 @@ class Record(Successor):
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
     """Set if the janitor holds the record: the interrupted run, by which people and the audit know the replacement."""
+    held_by: str = Field(default="", exclude_if=lambda owner: not owner)
+    """`USER@HOST` if the run is in a person's local Temporal, which nobody else can ask."""
     outcome: Outcome | None = None
     """Set if the run has ended without deleting the record."""
     reason: str = ""

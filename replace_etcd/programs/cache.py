@@ -37,10 +37,17 @@ def installed(program: Program) -> Path:
     return prefix / "bin"
 
 
-def fetch(program: Program, *, retry: bool = False, announce: Callable[[str], None] | None = None) -> Path:
+def fetch(
+    program: Program,
+    *,
+    retry: bool = False,
+    announce: Callable[[str], None] | None = None,
+    received: Callable[[int], None] | None = None,
+) -> Path:
     """Return the folder with the executables of a program, and download the program first if it is missing.
 
     If the channel was unreachable within the last hour, that failure is raised again unless `retry` is set.
+    `received` is called with the size of each downloaded chunk.
     The call blocks and runs an event loop of its own: use `asyncio.to_thread` in a coroutine.
     """
     wanted = locked(program)
@@ -51,7 +58,7 @@ def fetch(program: Program, *, retry: bool = False, announce: Callable[[str], No
             with (prefix.parent / "lock").open("w") as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 if not prefix.is_dir():  # the previous holder of the lock may have fetched it
-                    _install(wanted, retry=retry, announce=announce)
+                    _install(wanted, retry=retry, announce=announce, received=received)
     except OSError as error:
         raise ProgramUnavailable(
             f"the cache cannot be written: {error}; set XDG_CACHE_HOME to another folder"
@@ -59,7 +66,13 @@ def fetch(program: Program, *, retry: bool = False, announce: Callable[[str], No
     return prefix / "bin"
 
 
-def _install(program: LockedProgram, *, retry: bool, announce: Callable[[str], None] | None) -> None:
+def _install(
+    program: LockedProgram,
+    *,
+    retry: bool,
+    announce: Callable[[str], None] | None,
+    received: Callable[[int], None] | None,
+) -> None:
     if not retry and (failure := _recent_failure()):
         raise ProgramUnavailable(failure)
     if find_spec("rattler") is None:
@@ -74,7 +87,7 @@ def _install(program: LockedProgram, *, retry: bool, announce: Callable[[str], N
     staging.mkdir()
     unreachable.unlink(missing_ok=True)
     try:
-        asyncio.run(channel.assemble(program, staging, _prefix(program))).rename(_prefix(program))
+        asyncio.run(channel.assemble(program, staging, _prefix(program), received)).rename(_prefix(program))
     except channel.ChannelUnreachable as error:
         unreachable.write_text(str(error))
         raise

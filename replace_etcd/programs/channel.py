@@ -11,6 +11,7 @@ import hashlib
 import os
 import re
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
@@ -58,7 +59,9 @@ class ChannelUnreachable(ProgramUnavailable):
     """The conda channel cannot be reached, so fetching other programs would fail too."""
 
 
-async def assemble(program: LockedProgram, staging: Path, prefix: Path) -> Path:
+async def assemble(
+    program: LockedProgram, staging: Path, prefix: Path, received: Callable[[int], None] | None = None
+) -> Path:
     """Download, verify and unpack a program below `staging`; return the folder to be renamed to `prefix`."""
     base_url, client = _channel().base_url, _client()
     await _probe(client, base_url, staging)
@@ -67,7 +70,7 @@ async def assemble(program: LockedProgram, staging: Path, prefix: Path) -> Path:
     async def verified(package: Package) -> Path:
         archive = staging / Path(package.file).name
         async with slots:
-            await _download(client, base_url, package, archive, STALL_SECONDS)
+            await _download(client, base_url, package, archive, STALL_SECONDS, received=received)
         _verify(package, archive)
         return archive
 
@@ -179,18 +182,27 @@ class _TimedWriter:
     """A file that records the time of its last write, to distinguish a slow download from a stalled download."""
 
     file: BinaryIO
+    received: Callable[[int], None] | None = None
     written_at: float = field(default_factory=time.monotonic)
 
     def write(self, chunk: bytes) -> int:
         self.written_at = time.monotonic()
+        if self.received is not None:
+            self.received(len(chunk))
         return self.file.write(chunk)
 
 
 async def _download(
-    client: Client, base_url: str, package: Package, target: Path, stall_seconds: float
+    client: Client,
+    base_url: str,
+    package: Package,
+    target: Path,
+    stall_seconds: float,
+    *,
+    received: Callable[[int], None] | None = None,
 ) -> None:
     with target.open("wb") as file:
-        writer = _TimedWriter(file)
+        writer = _TimedWriter(file, received)
         download = asyncio.create_task(download_to_writer(client, base_url + package.file, writer))
         try:
             while not download.done():

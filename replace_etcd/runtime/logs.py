@@ -73,8 +73,8 @@ def temporal_runtime() -> Runtime:
     return Runtime(telemetry=TelemetryConfig(logging=SDK_LOGGING))
 
 
-def configure(log_format: str) -> None:
-    """Use one format for every log line of the process, including the lines of libraries."""
+def configure(log_format: str, handler: logging.Handler | None = None) -> None:
+    """Use one format for every log line of the process, including the lines of libraries; by default on stderr."""
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.stdlib.add_log_level,
@@ -87,7 +87,7 @@ def configure(log_format: str) -> None:
     renderer: Processor = (
         structlog.processors.JSONRenderer() if _is_json(log_format) else structlog.dev.ConsoleRenderer()
     )
-    handler = logging.StreamHandler(sys.stderr)
+    handler = handler or logging.StreamHandler(sys.stderr)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
             foreign_pre_chain=shared,

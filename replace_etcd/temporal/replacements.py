@@ -201,7 +201,7 @@ async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueT
 
 def no_worker(task_queue: str) -> str:
     """The message for when `has_worker` is false."""
-    return f"no worker polls the task queue {task_queue}; start one with: python worker.py"
+    return f"no worker polls the task queue {task_queue}; start one with: replace-etcd worker"
 
 
 def no_worker_for_waits(task_queue: str) -> str:

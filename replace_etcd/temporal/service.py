@@ -55,13 +55,16 @@ class NotReady(Exception):
     """Temporal cannot be used; the message says why and what to do."""
 
 
-async def connect(runtime: Runtime | None = None, *, compresses: bool = False) -> Client:
+async def connect(
+    runtime: Runtime | None = None, *, compresses: bool = False, config: dict[str, Any] | None = None
+) -> Client:
     """Connect to Temporal as the `temporal` CLI does, using the `TEMPORAL_*` variables and its config file.
 
+    With `config`, these arguments of `Client.connect` are used instead.
     If `REPLACE_ETCD_ENCRYPTION_KEYS_FILE` is set, the client and its workers encrypt the payloads that they send.
     """
     try:
-        config: dict[str, Any] = dict(ClientConfig.load_client_connect_config())
+        config = dict(config or ClientConfig.load_client_connect_config())
     except (OSError, RuntimeError, ValueError) as error:
         raise NotReady(f"Temporal's configuration cannot be read: {str(error).strip()}") from error
     address = config.setdefault("target_host", "localhost:7233")

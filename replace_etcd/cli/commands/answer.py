@@ -4,19 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 from rich.console import Console
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import completion, connection, options, requests
+from replace_etcd.cli import attend, completion, connection, invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command
+from replace_etcd.cli.follow import report_ending
 from replace_etcd.cli.options import Text, login_name, run_name
+from replace_etcd.cli.render.progress import Narrator
+from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.models import Input
 from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.answer_commands import user_cluster_of
+
+if TYPE_CHECKING:
+    from replace_etcd.local.session import Session
 
 ARGUMENTS: dict[str, type[Input]] = {
     "approve": Approval,
@@ -115,7 +121,7 @@ async def confirm_node_down(
     """
     fields = {"by": by or login_name(), "reason": reason, "out_of_service": out_of_service}
     code = await send_answer(name, "confirm_node_down", fields)
-    if not out_of_service:
+    if not out_of_service and not invocation.is_local():
         Console(soft_wrap=True, highlight=False).print(SLOW_DETACH, markup=False)
     return code
 
@@ -123,25 +129,56 @@ async def confirm_node_down(
 async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> int:
     """Send the answer, and wait until a worker has accepted or rejected it."""
     argument = requests.validated(ARGUMENTS[update], fields)
-    async with connection.connect() as client:
+    async with connection.connect_without_worker() as (client, session):
         described = await connection.describe(client, connection.workflow_id_of(name))
         user_cluster = user_cluster_of(described.id)
+        if (
+            session
+            and attend.is_suspended(session, described)
+            and await session.lock_queue(described.task_queue)
+        ):
+            return await _answer_and_attend(session, described, update, argument)
         await _check_can_answer(client, described, user_cluster)
-        run = replacements.handle(client, described.id, described.run_id)
-        try:
-            await replacements.answer(run, update, argument, within=TIMEOUT)
-        except replacements.AnswerRejected as error:
-            raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
-        except TimeoutError as error:
-            raise CliError(
-                f"{error}, but a worker may still accept it; check with: replace-etcd status {user_cluster}",
-                Exit.FAILED,
-            ) from None
-    Console(soft_wrap=True, highlight=False).print(
-        f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}",
-        markup=False,
-    )
+        await _send(client, described, update, argument)
+    accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"
+    Console(soft_wrap=True, highlight=False).print(invocation.as_typed(accepted), markup=False)
     return Exit.OK
+
+
+async def _send(
+    client: Client, described: WorkflowExecutionDescription, update: str, argument: Input
+) -> None:
+    run = replacements.handle(client, described.id, described.run_id)
+    try:
+        await replacements.answer(run, update, argument, within=TIMEOUT)
+    except replacements.AnswerRejected as error:
+        raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
+    except TimeoutError as error:
+        raise CliError(
+            f"{error}, but a worker may still accept it; check with:"
+            f" replace-etcd status {user_cluster_of(described.id)}",
+            Exit.FAILED,
+        ) from None
+
+
+async def _answer_and_attend(
+    session: Session, described: WorkflowExecutionDescription, update: str, argument: Input
+) -> int:
+    """Answer a suspended local run, and attend it to its end, since no other worker would act on the answer."""
+    narrator = Narrator(Console(highlight=False))
+    root = await attend.root_of(session.client, described)
+    attendant = attend.Attendant(session, root, narrator, by=login_name() or session.owner)
+
+    async def send() -> None:
+        if isinstance(argument, SignedReason) and update == "abort" and root.id == described.id:
+            await attendant.stop(argument)
+        else:
+            await _send(session.client, described, update, argument)
+        narrator.say(f"{described.id} has accepted the answer; continuing {root.id}")
+
+    ending = await attendant.attend(send)
+    print_ending(narrator.console, ending)
+    return report_ending(ending)
 
 
 async def _check_can_answer(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -21,11 +22,13 @@ from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
-from replace_etcd.cli import connection
+from replace_etcd.cli import connection, invocation
 from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
-from replace_etcd.cli.options import AsJson, OutcomeName, Text, with_admin_cluster
+from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, Until, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
+from replace_etcd.models.invalid import requirement
+from replace_etcd.runtime.text_file import read_text
 from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.service import NotReady, encryption_keys
 
@@ -35,10 +38,6 @@ app = App(
     no_args_is_help=True,
 )
 
-Since = Annotated[
-    datetime | None, typer.Option(help="Only replacements started at or after this time (UTC).")
-]
-Until = Annotated[datetime | None, typer.Option(help="Only replacements started before this time (UTC).")]
 UserCluster = Annotated[
     Text, typer.Option(metavar="NAMESPACE", help="Only replacements in this user cluster.")
 ]
@@ -55,9 +54,13 @@ Role = Annotated[Text, typer.Option(metavar="NAME")]
 
 
 def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
-    """Like `async_command`, for a function that is not async."""
+    """Like `async_command`, for a function that is not async. In local mode it selects the cluster's audit."""
 
     async def call(options: dict[str, Any]) -> int:
+        if invocation.is_local():
+            from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
+
+            os.environ["REPLACE_ETCD_AUDIT"] = await local_mode.audit_url(connection.settings())
         return body(**options)
 
     @functools.wraps(body)
@@ -213,6 +216,7 @@ def export(
 
 
 @app.command()
+@with_admin_cluster
 @_blocking_command
 def verify(
     *,
@@ -254,12 +258,12 @@ def import_(
     with _open_store() as store:
         for file in files:
             try:
-                _print(f"{file}: {_import(store, file.read_text(), encryption)}")
-            except (OSError, UnicodeDecodeError) as error:
-                print_message(f"cannot read {file}: {error}")
-                code = Exit.BAD_INPUT
+                _print(f"{file}: {_import(store, read_text(file), encryption)}")
             except history_import.InvalidHistory as error:
                 print_message(f"{file} {error}")
+                code = Exit.BAD_INPUT
+            except (OSError, ValueError) as error:
+                print_message(f"cannot read {file}: {error}")
                 code = Exit.BAD_INPUT
     return code
 
@@ -324,7 +328,7 @@ def _validated(filters: Mapping[str, object]) -> Filters:
         return Filters.model_validate({**filters, "admin_cluster": admin_cluster})
     except ValidationError as error:
         problem = error.errors(include_url=False)[0]
-        raise CliError(f"--{str(problem['loc'][0]).replace('_', '-')}: {problem['msg']}") from None
+        raise CliError(f"--{str(problem['loc'][0]).replace('_', '-')}: {requirement(problem)}") from None
 
 
 @contextmanager

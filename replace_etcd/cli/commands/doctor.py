@@ -7,7 +7,7 @@ from temporalio.api.workflowservice.v1 import GetSystemInfoRequest
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.cli import connection, options, requests
+from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import Exit, async_command, print_message
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_doctor_report
@@ -33,7 +33,7 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
         checks = [
             await _check_server(client),
             await _check_search_attributes(client),
-            await _check_schedule(client),
+            *([] if invocation.is_local() else [await _check_schedule(client)]),  # local mode has no janitor
             worker,
         ]
         has_worker = worker.verdict is not Verdict.REFUSE
@@ -106,14 +106,14 @@ async def check_worker(client: Client, task_queue: str) -> Check:
             name="worker",
             verdict=Verdict.REFUSE,
             evidence=f"no worker polls the task queue {task_queue}",
-            way_out="start one with: python worker.py; or name another task queue in REPLACE_ETCD_TASK_QUEUE",
+            way_out="start one with: replace-etcd worker; or name another task queue in REPLACE_ETCD_TASK_QUEUE",
         )
     if not await replacements.waits_have_worker(client, task_queue):
         return Check(
             name="worker",
             verdict=Verdict.WARN,
             evidence=replacements.no_worker_for_waits(task_queue),
-            way_out="start a worker of this version: python worker.py",
+            way_out="start a worker of this version: replace-etcd worker",
         )
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")
 

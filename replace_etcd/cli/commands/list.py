@@ -82,7 +82,7 @@ async def list_replacements(
     if settings.admin_cluster:
         filters = replace(filters, task_queue=settings.task_queue)
     query = query_of(filters)
-    async with connection.connect() as client:
+    async with connection.connect_without_worker() as (client, _):
         runs = [run async for run in client.list_workflows(query, limit=limit)]
         people = await _requesters(client, runs) if as_json else ()
     if as_json:

@@ -6,9 +6,12 @@ from `--input` or the workflow's default applies.
 
 from __future__ import annotations
 
+import inspect
 import secrets
+import shlex
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rich.console import Console
@@ -16,11 +19,12 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError, WorkflowAlreadyStartedError
 
-from replace_etcd.cli import connection, options, requests
+from replace_etcd.cli import attend, connection, invocation, options, requests
 from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.exits import CliError, Exit, run_command
-from replace_etcd.cli.follow import follow, follow_to_exit_code, report_ending
+from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.options import Text
+from replace_etcd.cli.procedures import Changes
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
@@ -36,11 +40,21 @@ from replace_etcd.models.failed_replicas import (
     FailedReplicasRequest,
     FailedReplicasResult,
 )
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.answer_commands import user_cluster_of
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
-FleetRun = WorkflowHandle[Any, FailedReplicasResult]
+if TYPE_CHECKING:
+    from replace_etcd.local.session import Session
+
+Run = WorkflowHandle[Any, Any]
+Request = ReplacementRequest | FailedReplicasRequest
+ONLY_FOR_START = ("reason", "at_once", "require_approval", "dry_run", "yes", "watch")
+ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval"}
+ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
 FLEET_INTERRUPTED = "stopped watching; replacements that have started continue"
 
 Incident = Annotated[Text, typer.Option(help="Incident or ticket, for the audit.")]
@@ -54,6 +68,14 @@ Watch = Annotated[
         "--watch", help="Follow the replacement until it ends, and exit with the code of its outcome."
     ),
 ]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show the plan, like the command plan.")]
+Yes = Annotated[
+    bool,
+    typer.Option(
+        "--yes", "-y", help="In local mode: approve the plan without asking. It answers no other question."
+    ),
+]
+Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="List every check, and every step in detail.")]
 OnNode = Annotated[
     Text,
     typer.Option(
@@ -106,58 +128,18 @@ Input = Annotated[
 ]
 
 
-@options.with_temporal_options
-def plan(
-    *,
-    user_cluster: options.UserCluster = None,
-    stateful_set: options.StatefulSet = None,
-    replica: options.Replica = None,
-    incident: Incident = None,
-    requested_by: options.RequestedBy = None,
-    node: OnNode = None,
-    all_failed: AllFailed = False,
-    join_as: options.JoinAs = None,
-    pdb: options.Pdb = None,
-    drain: options.Drain = None,
-    keep_emptydir_data: KeepEmptydirData = False,
-    force_drain: ForceDrain = False,
-    require_snapshot: RequireSnapshot = False,
-    new_volume: NewVolume = False,
-    client_secret: ClientSecret = None,
-    input_text: Input = None,
-    as_json: options.AsJson = False,
-) -> None:
-    """Show every check, the steps, and the pods that the drain would evict; changes nothing.
+@dataclass(frozen=True)
+class _Show:
+    """What the command prints."""
 
-    A plan can also be made while a replacement is running. Exit codes: 0 no check
-    refuses, 2 bad input, 3 a start would be refused.
-    """
-    fields = {
-        "user_cluster": user_cluster,
-        "stateful_set": stateful_set,
-        "failed_replica": replica,
-        "incident": incident,
-        "requested_by": requested_by,
-        "node": node,
-        "join_as": join_as,
-        "pod_disruption_budget": pdb,
-        "drain": drain,
-        "force_drain": force_drain or None,
-        "require_snapshot": require_snapshot or None,
-        "new_volume": new_volume or None,
-        "client_secret": client_secret,
-        "delete_emptydir_data": False if keep_emptydir_data else None,
-        "dry_run": True,
-    }
-    if all_failed or _names_only_a_node(node, user_cluster, input_text):
-        run_command(
-            _start_fleet(input_text, fields, watch=True, as_json=as_json), on_interrupt=FLEET_INTERRUPTED
-        )
-    else:
-        run_command(
-            _start_one(input_text, fields, watch=True, as_json=as_json),
-            on_interrupt="stopped waiting; a plan changes nothing",
-        )
+    watch: bool
+    as_json: bool
+    verbose: bool
+
+    @property
+    def console(self) -> Console:
+        """The console for text; with JSON, standard output has only the result."""
+        return Console(stderr=self.as_json, highlight=False)
 
 
 @options.with_temporal_options
@@ -182,7 +164,10 @@ def start(
     new_volume: NewVolume = False,
     client_secret: ClientSecret = None,
     input_text: Input = None,
+    dry_run: DryRun = False,
+    yes: Yes = False,
     watch: Watch = False,
+    verbose: Verbose = False,
     as_json: options.AsJson = False,
 ) -> None:
     """Replace a failed etcd member.
@@ -192,8 +177,11 @@ def start(
 
     Refused, with exit code 3, if a replacement of this user cluster is already running.
 
-    Exit codes with --watch: 0 replaced, 2 bad input, 3 refused or declined,
-    4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
+    In local mode, the command shows the plan, asks, and follows the replacement.
+    If it is interrupted, the same command continues the replacement.
+
+    Exit codes with --watch, or in local mode: 0 replaced, 2 bad input,
+    3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
     """
     fields = {
         "user_cluster": user_cluster,
@@ -213,16 +201,34 @@ def start(
         "new_volume": new_volume or None,
         "client_secret": client_secret,
         "delete_emptydir_data": False if keep_emptydir_data else None,
+        "dry_run": dry_run or None,
     }
-    if all_failed or _names_only_a_node(node, user_cluster, input_text):
-        run_command(
-            _start_fleet(input_text, fields, watch=watch, as_json=as_json), on_interrupt=FLEET_INTERRUPTED
-        )
+    show = _Show(watch=watch, as_json=as_json, verbose=verbose)
+    is_fleet = all_failed or _names_only_a_node(node, user_cluster, input_text)
+    if dry_run:
+        on_interrupt = "stopped waiting; a plan changes nothing"
+    elif invocation.is_local():
+        on_interrupt = "interrupted; the same command continues a replacement that has started"
     else:
-        run_command(
-            _start_one(input_text, fields, watch=watch, as_json=as_json),
-            on_interrupt="stopped watching; a replacement that has started continues",
-        )
+        on_interrupt = FLEET_INTERRUPTED if is_fleet else ONE_INTERRUPTED
+    run_command(_start(input_text, fields, show, is_fleet=is_fleet, yes=yes), on_interrupt=on_interrupt)
+
+
+@options.with_temporal_options
+def plan(**given: Any) -> None:
+    """Show the diagnosis, the steps, and the checks that refuse or warn; changes nothing.
+
+    A plan can also be made while a replacement is running. Exit codes: 0 no check
+    refuses, 1 no worker, 2 bad input, 3 a start would be refused.
+    """
+    start(**given, dry_run=True)
+
+
+# `plan` has the options of `start`, without those that matter only once something is changed.
+plan.__signature__ = inspect.Signature(  # type: ignore[attr-defined]
+    [each for name, each in inspect.signature(start).parameters.items() if name not in ONLY_FOR_START]
+)
+plan.__annotations__ = start.__annotations__
 
 
 def _names_only_a_node(node: Text, user_cluster: Text, input_text: Text) -> bool:
@@ -230,62 +236,159 @@ def _names_only_a_node(node: Text, user_cluster: Text, input_text: Text) -> bool
     return bool(node) and user_cluster is None and input_text is None
 
 
-async def _start_one(input_text: Text, fields: dict[str, Any], *, watch: bool, as_json: bool) -> int:
-    """Start the workflow for one member; with `watch`, follow it and return the exit code of its outcome."""
-    request, settings = requests.request_of(input_text, fields), connection.settings()
-    wanted_id = replacements.workflow_id(request, settings.admin_cluster)
+async def _start(input_text: Text, fields: dict[str, Any], show: _Show, *, is_fleet: bool, yes: bool) -> int:
+    """Start the workflow; return the exit code of its outcome if the command waits for that."""
+    request = (requests.fleet_request_of if is_fleet else requests.request_of)(input_text, fields)
+    if fields["dry_run"] or (request.dry_run and (is_fleet or invocation.is_local())):
+        return await _plan(request, show)
+    if invocation.is_local():
+        return await _start_locally(request, show, yes=yes)
+    task_queue = connection.task_queue()
     async with connection.connect() as client:
-        run = await replacements.start(client, request, settings.task_queue, wanted_id=wanted_id)
-        await retry_during_outage(run, lambda: connection.warn_without_worker(client, settings.task_queue))
-        if "dry_run" in fields:  # the command is `plan`
-            return await _wait_for_plan(run, as_json=as_json)
-        if watch:
-            narrator = Narrator(Console(stderr=as_json, highlight=False))
-            narrator.say(f"started {run.id} (run {run.run_id})")
-            return await follow_to_exit_code(run, narrator, as_json=as_json)
-    print_started(run, as_json=as_json)
+        run = await _start_workflow(client, request, task_queue)
+        await retry_during_outage(run, lambda: connection.warn_without_worker(client, task_queue))
+        if show.watch:
+            narrator = Narrator(show.console)
+            narrator.say(_started(run))
+            with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
+                ending = await follow(run, view)
+            return await _report(run, request, ending, show)
+    if is_fleet:
+        print_fleet_started(run.id, as_json=show.as_json)
+    else:
+        print_started(run, as_json=show.as_json)
     return Exit.OK
 
 
-async def _wait_for_plan(run: replacements.Handle, *, as_json: bool) -> int:
+async def _plan(request: Request, show: _Show) -> int:
     """Wait for the end of a dry run, print its plan, and return the exit code."""
-    ending = await retry_during_outage(run, lambda: replacements.ending(run))
-    if as_json:
-        json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))
-    else:
-        console = Console(highlight=False)
-        print_ending(console, ending)
-        if ending.outcome is Outcome.PLANNED:
-            plan = ending.result.plan if ending.result else None
-            print_next_start(console, plan.checks if plan else ())
+    task_queue = connection.task_queue()
+    async with connection.connect() as client:
+        await connection.require_worker(client, task_queue)
+        run = await _start_workflow(client, request, task_queue)
+        async with connection.deleted_unless_taken(client, run, task_queue):
+            ending = await retry_during_outage(run, lambda: replacements.ending(run))
+        return await _report(run, request, ending, show)
+
+
+async def _start_locally(request: Request, show: _Show, *, yes: bool) -> int:
+    """Continue the suspended run of this request, or start one that waits for approval, and attend it."""
+    if isinstance(request, ReplacementRequest):
+        request = request.model_copy(update={"require_approval": True})
+    narrator = Narrator(show.console)
+    async with connection.connect_without_worker(needs_worker=True) as (client, session):
+        assert session is not None  # noqa: S101 - local mode has one
+        while True:
+            described = await _continue_or_start(session, request, narrator)
+            by = request.requested_by or session.owner
+            attendant = attend.Attendant(session, described, narrator, by=by, yes=yes, verbose=show.verbose)
+            ending = await attendant.attend()
+            is_undone = ending.outcome in (Outcome.ROLLED_BACK, Outcome.REFUSED)
+            if not (is_undone and ending.result and attendant.was_cut_short(ending.result.steps)):
+                break
+            narrator.say("a step's time limit passed while the run was suspended; beginning again")
+            await session.stop_worker()
+        if removed := await session.remove_old_snapshots():
+            narrator.say(f"removed {len(removed)} old files from {session.state.snapshots}")
+        is_fleet = described.workflow_type == WORKFLOW_TYPE
+        run = (
+            _fleet_handle(client, described.id)
+            if is_fleet
+            else replacements.handle(client, described.id, described.run_id)
+        )
+        code = await _report(run, request, ending, show)
+    if attendant.lacked_terminal:
+        again = f"{invocation.program()} {shlex.join([*invocation.words(), '--yes'])}"
+        Console(stderr=True, soft_wrap=True, highlight=False).print(
+            f"to approve without a terminal:\n  {again}", markup=False
+        )
+    return code
+
+
+async def _continue_or_start(session: Session, request: Request, narrator: Narrator) -> attend.Run:
+    client = session.client
+    found = await attend.open_run(client, _workflow_id(request))
+    if found is None:
+        task_queue = await session.new_queue()
+        try:
+            run = await _start_workflow(client, request, task_queue)
+        except (CliError, replacements.ReplacementAlreadyRunning):  # another command was faster
+            session.state.forget_queue(task_queue)
+            raise
+        narrator.say(_started(run))
+        return await run.describe()
+    name = user_cluster_of(found.id)
+    if not await session.lock_queue(found.task_queue):
+        raise CliError(
+            f"{found.id} is already running in another command of yours; follow it with:\n  replace-etcd watch {name}",
+            Exit.REFUSED,
+        )
+    if differing := await _differences(client, found, request):
+        can_roll_back = attend.standing_of(found).changes is not Changes.IRREVERSIBLE
+        raise CliError(
+            f"an unfinished run was started with other options: {', '.join(differing)}\n"
+            + attend.how_to_go_on(found, can_roll_back=can_roll_back),
+            Exit.REFUSED,
+        )
+    root = await attend.root_of(client, found)
+    narrator.say(
+        f"continuing {root.id}, which was started at {root.start_time.astimezone():%Y-%m-%d %H:%M %Z}"
+    )
+    return root
+
+
+async def _differences(client: Client, run: attend.Run, request: Request) -> list[str]:
+    """The fields that the request sets to other values than the run has, so that continuing would ignore them."""
+    events = client.get_workflow_handle(run.id, run_id=run.run_id).fetch_history_events(page_size=1)
+    payloads = (await anext(events)).workflow_execution_started_event_attributes.input.payloads
+    (submitted,) = await client.data_converter.decode(payloads[:1])
+    has = type(request).model_validate(submitted).model_dump()
+    if replica := run.typed_search_attributes.get(FAILED_REPLICA):
+        has |= {"failed_replica": replica, "stateful_set": replica.rpartition("-")[0]}
+    wanted = request.model_dump(include=request.model_fields_set - ONLY_FOR_THE_AUDIT)
+    return [name for name, value in wanted.items() if value != has.get(name)]
+
+
+async def _report(run: Run, request: Request, ending: replacements.Ending, show: _Show) -> int:
+    """Print how the run has ended, and return the exit code."""
+    is_fleet = run.id.startswith(ID_PREFIX)
+    fleet = await _fleet_result(run) if is_fleet else None
+    if show.as_json:
+        json_output.print_json(
+            json_output.ended_fleet_run(run.id, ending, fleet)
+            if is_fleet
+            else json_output.ended_run(run.id, run.run_id, ending)
+        )
+        return report_ending(ending)
+    console = show.console
+    if request.dry_run and fleet and fleet.replicas:
+        print_failed_replicas(console, fleet.replicas)
+    print_ending(console, ending, verbose=show.verbose)
+    if ending.outcome is Outcome.PLANNED:
+        made = ending.result.plan if ending.result else None
+        print_next_start(console, made.checks if made else ())
     return report_ending(ending)
 
 
-async def _start_fleet(input_text: Text, fields: dict[str, Any], *, watch: bool, as_json: bool) -> int:
-    """Start the workflow for all failed members; with `watch` or for a plan, return the exit code of its outcome."""
-    request = requests.fleet_request_of(input_text, fields)
-    task_queue = connection.task_queue()
-    async with connection.connect() as client:
-        run = await _start_fleet_workflow(client, request, task_queue)
-        await retry_during_outage(run, lambda: connection.warn_without_worker(client, task_queue))
-        if request.dry_run:
-            return await _wait_for_fleet_plan(run, as_json=as_json)
-        if watch:
-            return await _follow_fleet(run, Console(stderr=as_json, highlight=False), as_json=as_json)
-    print_fleet_started(run.id, as_json=as_json)
-    return Exit.OK
+def _started(run: Run) -> str:
+    return f"started {run.id} (run {run.run_id})" if run.run_id else f"started {run.id}"
 
 
-def _fleet_workflow_id(request: FailedReplicasRequest) -> str:
-    """A fixed id for each node and for `--all-failed`, so that neither runs twice at once; a plan's id is unique."""
-    prefix = prefix_of(ID_PREFIX, connection.settings().admin_cluster)
+def _workflow_id(request: Request) -> str:
+    """A fixed id for each user cluster, node and `--all-failed`, so that none runs twice; a plan's id is unique."""
+    admin_cluster = connection.settings().admin_cluster
+    if isinstance(request, ReplacementRequest):
+        return replacements.workflow_id(request, admin_cluster)
+    prefix = prefix_of(ID_PREFIX, admin_cluster)
     if request.dry_run:
         return f"{prefix}plan.{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     return f"{prefix}node.{request.node}" if request.node else f"{prefix}all"
 
 
-async def _start_fleet_workflow(client: Client, request: FailedReplicasRequest, task_queue: str) -> FleetRun:
-    wanted = _fleet_workflow_id(request)
+async def _start_workflow(client: Client, request: Request, task_queue: str) -> Run:
+    wanted = _workflow_id(request)
+    if isinstance(request, ReplacementRequest):
+        return await replacements.start(client, request, task_queue, wanted_id=wanted)
     try:
         await client.start_workflow(
             WORKFLOW_TYPE,
@@ -299,42 +402,19 @@ async def _start_fleet_workflow(client: Client, request: FailedReplicasRequest, 
         raise CliError(
             f"{wanted} is already running; follow it with: replace-etcd watch {wanted}", Exit.REFUSED
         ) from None
-    # Without a run id: the workflow continues as a new run when its history grows long.
-    return client.get_workflow_handle(wanted, result_type=FailedReplicasResult)
+    return _fleet_handle(client, wanted)
 
 
-async def _follow_fleet(run: FleetRun, console: Console, *, as_json: bool) -> int:
-    """Follow the run, printing each replica when its replacement ends; return the exit code."""
-    narrator = Narrator(console)
-    narrator.say(f"started {run.id}")
-    with ProgressView(narrator, workflow_id=run.id) as view:
-        ending = await follow(run, view)
-    if as_json:
-        json_output.print_json(json_output.ended_fleet_run(run.id, ending, await _fleet_result(run)))
-    else:
-        print_ending(console, ending)
-    return report_ending(ending)
+def _fleet_handle(client: Client, workflow_id: str) -> Run:
+    """A handle without a run id: the workflow continues as a new run when its history grows long."""
+    return client.get_workflow_handle(workflow_id, result_type=FailedReplicasResult)
 
 
-async def _wait_for_fleet_plan(run: FleetRun, *, as_json: bool) -> int:
-    """Wait for the end of a dry run, print the plan's result for each replica, and return the exit code."""
-    ending = await retry_during_outage(run, lambda: replacements.ending(run))
-    if as_json:
-        json_output.print_json(json_output.ended_fleet_run(run.id, ending, await _fleet_result(run)))
-        return report_ending(ending)
-    console = Console(highlight=False)
-    if (result := await _fleet_result(run)) and result.replicas:
-        print_failed_replicas(console, result.replicas)
-    print_ending(console, ending)
-    if ending.outcome is Outcome.PLANNED:
-        print_next_start(console)
-    return report_ending(ending)
-
-
-async def _fleet_result(run: FleetRun) -> FailedReplicasResult | None:
+async def _fleet_result(run: Run) -> FailedReplicasResult | None:
     """The run's result, which a failed run carries in its error's details; None if the error has no details."""
     try:
-        return await run.result()
+        result: FailedReplicasResult = await run.result()
     except WorkflowFailureError as error:
         details = error.cause.details if isinstance(error.cause, ApplicationError) else ()
         return FailedReplicasResult.model_validate(details[0]) if details else None
+    return result

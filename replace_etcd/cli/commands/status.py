@@ -7,9 +7,10 @@ from typing import Annotated
 from rich.console import Console
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import completion, connection, options
-from replace_etcd.cli.exits import Exit, async_command
+from replace_etcd.cli import attend, completion, connection, invocation, options
+from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import follow_to_exit_code, report_ending
+from replace_etcd.cli.procedures import Changes
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending, print_heading, print_progress, print_steps
@@ -28,9 +29,11 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
     Ctrl-C (130) stops watching; the replacement continues.
     With --json the result is printed at the end.
     """
-    async with connection.connect() as client:
+    async with connection.connect_without_worker() as (client, session):
         described = await connection.describe(client, connection.workflow_id_of(name))
         run = replacements.handle(client, described.id, described.run_id)
+        if session and attend.is_suspended(session, described):
+            raise CliError(_suspension(described), Exit.INCOMPLETE)
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
         narrator = Narrator(Console(stderr=as_json, highlight=False), began=described.start_time)
@@ -41,14 +44,35 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
 @async_command()
 async def status(*, name: Name, as_json: options.AsJson = False) -> int:
     """Show the current state of a replacement, or its outcome if it has ended; exit code 0 in both cases."""
-    async with connection.connect() as client:
+    async with connection.connect_without_worker() as (client, session):
         described = await connection.describe(client, connection.workflow_id_of(name))
         run = replacements.handle(client, described.id, described.run_id)
-        if described.status is WorkflowExecutionStatus.RUNNING:
+        if session and attend.is_suspended(session, described):
+            _print_suspended(described, as_json=as_json)
+        elif described.status is WorkflowExecutionStatus.RUNNING:
             await _print_running(client, described, run, as_json=as_json)
         else:
             _print_ended(described, await replacements.ending(run), as_json=as_json)
     return Exit.OK
+
+
+def _suspension(described: WorkflowExecutionDescription) -> str:
+    standing = attend.standing_of(described)
+    commands = attend.how_to_go_on(described, can_roll_back=standing.changes is not Changes.IRREVERSIBLE)
+    return f"{standing.words}\n{commands}"
+
+
+def _print_suspended(described: WorkflowExecutionDescription, *, as_json: bool) -> None:
+    """Print only what Temporal has stored: a worker that answered a query would also advance the run."""
+    phase = described.typed_search_attributes.get(search_attributes.PHASE)
+    if as_json:
+        json_output.print_json(json_output.running_run(described, None, phase, None, has_worker=False))
+        print_message(_suspension(described))
+        return
+    console = Console(highlight=False, soft_wrap=True)
+    print_heading(console, described)
+    console.print(f"phase: {phase or 'not started'}", markup=False)
+    console.print(invocation.as_typed(_suspension(described)), markup=False)
 
 
 def _print_ended(

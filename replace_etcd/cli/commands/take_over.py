@@ -9,7 +9,7 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 
-from replace_etcd.cli import connection, options, requests
+from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.replacements import print_taken_over
 from replace_etcd.models.janitor import (
@@ -33,7 +33,9 @@ REFUSALS = {
 
 
 @options.with_temporal_options
-@async_command(on_interrupt="stopped waiting; a take-over that has started continues")
+@async_command(
+    on_interrupt="stopped waiting; a take-over continues on a shared worker, or locally with the same command"
+)
 async def take_over(
     *,
     user_cluster: Annotated[
@@ -58,8 +60,9 @@ async def take_over(
     request = requests.validated(
         RestoreRequest, {"user_cluster": user_cluster, "take_over": reason, "requested_by": by}
     )
-    task_queue = connection.task_queue()
-    async with connection.connect() as client:
+    # In local mode the queue is fixed, so that the same command continues a take-over that was interrupted.
+    task_queue = f"local.take-over.{user_cluster}" if invocation.is_local() else connection.task_queue()
+    async with connection.connect(task_queue) as client:
         handle = await _start(client, request, task_queue)
         await connection.warn_without_worker(client, task_queue)
         try:
@@ -78,7 +81,9 @@ async def _start(client: Client, request: RestoreRequest, task_queue: str) -> Ha
             id=workflow_id,
             task_queue=task_queue,
             result_type=RestoreResult,
-            id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
+            id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING
+            if invocation.is_local()
+            else WorkflowIDConflictPolicy.FAIL,
             static_summary=f"take over {request.user_cluster} by hand: {request.take_over}",
         )
     except WorkflowAlreadyStartedError as error:

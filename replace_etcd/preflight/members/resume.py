@@ -50,6 +50,8 @@ async def check_record(state: PreflightState) -> None:
     record = Record.from_data(config_map["data"])
     status = record.outcome.value if record.outcome else "under way"
     evidence = f"{record.workflow_id}: {record.phase.value}, {status}"
+    if record.held_by:
+        evidence += f", by {record.held_by} in local mode"
     chain = await _chain(state, record)
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
@@ -66,6 +68,8 @@ async def check_record(state: PreflightState) -> None:
     elif chain is Chain.UNKNOWN and state.request.take_over:
         state.record = record
         findings.warn("no other replacement", f"{evidence}; taken over: {state.request.take_over}")
+    elif chain is Chain.UNKNOWN and record.held_by:
+        findings.refuse("no other replacement", evidence, _ask_holder(record.held_by, state.namespace))
     elif chain is Chain.UNKNOWN:
         findings.refuse("no other replacement", f"{evidence}; its Temporal cannot be asked", BY_HAND)
     else:
@@ -78,6 +82,15 @@ def _give_back(namespace: str, record: str) -> WayOut:
         commands=[
             kubectl_commands.patch(namespace, "configmap", record, {"data": {"taken-over-by-hand": None}})
         ],
+    )
+
+
+def _ask_holder(holder: str, namespace: str) -> WayOut:
+    return WayOut(
+        sentence=f"ask {holder} to finish or abort it: the same command continues it on that machine."
+        " If that machine is gone for good, take the record over",
+        commands=[shlex.join(["replace-etcd", "take-over", namespace, "--reason", "WHY"])],
+        afterwards="then start again",
     )
 
 

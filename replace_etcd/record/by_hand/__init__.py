@@ -57,6 +57,7 @@ def _opening(record: Record, settings: Settings) -> str:
     namespace = _namespace(record)
     template = f'{{{{index .data "{BY_HAND}"}}}}'
     read = f"kubectl -n {quote(namespace)} get configmap {quote(settings.record)} -o go-template={quote(template)}"
+    local = f"{record.held_by} runs it in local mode: the same command continues it on that machine."
     return "\n".join(
         [
             remark(
@@ -69,6 +70,7 @@ def _opening(record: Record, settings: Settings) -> str:
             ),
             f"#   {read} > FILE",
             remark("Every step can be repeated safely. If workers are running, let them continue instead."),
+            *([remark(local)] if record.held_by else []),
         ]
     )
 

@@ -1,0 +1,344 @@
+"""Attends a run in local mode: runs its worker, prints its progress, asks its questions, and handles Ctrl-C.
+
+A run advances only while a command attends it, and is suspended otherwise. What depends on the workflow's type is in
+`procedures`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
+from temporalio.service import RPCError, RPCStatusCode
+
+from replace_etcd.cli import questions, terminal
+from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
+from replace_etcd.cli.follow import follow
+from replace_etcd.cli.procedures import PROCEDURES, Changes, Standing
+from replace_etcd.cli.questions import APPROVAL, Answer
+from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
+from replace_etcd.models.result import Progress, Step
+from replace_etcd.temporal import answer_commands, replacements, search_attributes
+
+if TYPE_CHECKING:
+    from replace_etcd.local.session import Session
+
+Run = WorkflowExecutionDescription
+ANSWER_TIMEOUT = timedelta(seconds=60)
+POLL_SECONDS = 0.5
+HEAD_START_SECONDS = 0.3
+ASLEEP_SECONDS = 20.0
+"""A longer gap between two polls means that the machine has slept, or that the process was stopped."""
+SETTLE_SECONDS = 3.0
+"""How long a parent gets to start its next replacement, before unanswered questions end the command."""
+NO_TERMINAL = "there is no terminal to ask in, and --yes was not given"
+
+
+async def open_run(client: Client, workflow_id: str) -> Run | None:
+    """The run of a workflow id, if it has not ended."""
+    try:
+        run = await client.get_workflow_handle(workflow_id).describe()
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:
+            raise
+        return None
+    return run if run.status is WorkflowExecutionStatus.RUNNING else None
+
+
+async def root_of(client: Client, run: Run) -> Run:
+    """The run of a whole node that has started this run, if it is still open; else the run itself."""
+    parent = await open_run(client, run.parent_id) if run.parent_id else None
+    return parent if parent and parent.task_queue == run.task_queue else run
+
+
+def is_suspended(session: Session, run: Run) -> bool:
+    """Whether a run has not ended, and no command attends it."""
+    is_open = run.status is WorkflowExecutionStatus.RUNNING and run.workflow_type in PROCEDURES
+    return is_open and not session.state.is_attended(run.task_queue)
+
+
+def standing_of(run: Run, progress: Progress | None = None) -> Standing:
+    """The state in which a suspended run has left the cluster."""
+    phase = run.typed_search_attributes.get(search_attributes.PHASE)
+    return PROCEDURES[run.workflow_type].standing(Phase(phase) if phase else None, progress)
+
+
+def how_to_go_on(run: Run, *, can_roll_back: bool) -> str:
+    """The commands for a suspended run."""
+    text = f"{run.id} is suspended; continue it with:\n  {PROCEDURES[run.workflow_type].command(run.id)}"
+    abort = f"\nor roll it back with:\n  replace-etcd abort {answer_commands.user_cluster_of(run.id)}"
+    return text + (abort if can_roll_back else "")
+
+
+class Attendant:
+    """Attends one run, and the runs that share its task queue. The session must have locked that queue."""
+
+    def __init__(
+        self,
+        session: Session,
+        run: Run,
+        narrator: Narrator,
+        *,
+        by: str,
+        yes: bool = False,
+        verbose: bool = False,
+    ) -> None:
+        self._session, self._client, self._run, self._narrator = session, session.client, run, narrator
+        self._by, self._yes, self._verbose = by, yes, verbose
+        self._seen: dict[str, Progress] = {}
+        self._answered: set[tuple[str, datetime | None]] = set()
+        self._unanswered: set[tuple[str, datetime | None]] = set()
+        self._stuck_since: float | None = None
+        self._back_at, self._last_poll = datetime.now(UTC), time.time()
+        self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
+        self.lacked_terminal = False
+        """Whether the plan was declined because nobody could be asked."""
+
+    async def attend(self, first: Callable[[], Awaitable[None]] | None = None) -> replacements.Ending:
+        """Return how the run has ended; raise `CliError` if it is left suspended. No step runs before `first` ends."""
+        with self._catching_signals():
+            while True:
+                await self._start_worker(first)
+                ending = await _first_of(self._follow_all(), self._signals.get(), self._watch_machine())
+                if isinstance(ending, replacements.Ending):
+                    self._session.state.forget_queue(self._run.task_queue)
+                    return ending
+                print_message("stopping after the current step")
+                await self._session.stop_worker()
+                first = await self._after_signal(ending)
+
+    def was_cut_short(self, steps: list[Step]) -> bool:
+        """Whether a step has failed that was under way when the worker went away: its time limit kept running."""
+        self._note_sleep()
+        return any(step.error and step.started_at < self._back_at <= step.finished_at for step in steps)
+
+    async def stop(self, reason: SignedReason) -> None:
+        """Stop every run. Each rolls back if it can, and is finished otherwise."""
+        stops = [
+            self._send(run, Answer("abort", reason))
+            if PROCEDURES[run.workflow_type].has_abort
+            else self._client.get_workflow_handle(run.id).cancel()
+            for run in await self._open_runs()
+        ]
+        await asyncio.gather(*stops)
+
+    # The worker
+
+    async def _start_worker(self, first: Callable[[], Awaitable[None]] | None) -> None:
+        self._back_at, self._last_poll = datetime.now(UTC), time.time()
+        if first is None:
+            await self._session.start_worker(self._run.task_queue)
+            return
+        # The update must reach Temporal before the worker does, or the workflow would schedule its next step first.
+        self._session.steps_may_run.clear()
+        sent = asyncio.ensure_future(first())
+        try:
+            await asyncio.wait([sent], timeout=HEAD_START_SECONDS)
+            await self._session.start_worker(self._run.task_queue)
+            await sent
+        finally:
+            sent.cancel()
+        self._session.steps_may_run.set()
+
+    async def _watch_machine(self) -> NoReturn:
+        while self._session.server.is_running:
+            self._note_sleep()
+            await asyncio.sleep(POLL_SECONDS)
+        raise CliError(
+            f"the local Temporal server has exited{self._session.server.end_of_log()}\n"
+            + how_to_go_on(self._run, can_roll_back=False),
+            Exit.FAILED,
+        )
+
+    def _note_sleep(self) -> None:
+        now = time.time()
+        if now - self._last_poll > ASLEEP_SECONDS:
+            self._back_at = datetime.fromtimestamp(now - ASLEEP_SECONDS / 2, UTC)
+        self._last_poll = now
+
+    async def _open_runs(self) -> list[Run]:
+        """The open runs of the task queue. Temporal's list lags, so it only adds to the run and its children."""
+        own = await open_run(self._client, self._run.id)
+        query = f"TaskQueue = '{self._run.task_queue}' AND ExecutionStatus = 'Running'"
+        listed = [each.id async for each in self._client.list_workflows(query)]
+        ids = dict.fromkeys([*_children_of(own), *listed, *self._seen])
+        found = [own, *[await open_run(self._client, each) for each in ids if each != self._run.id]]
+        return [
+            run
+            for run in found
+            if run and run.task_queue == self._run.task_queue and run.workflow_type in PROCEDURES
+        ]
+
+    # Progress and questions
+
+    async def _follow_all(self) -> replacements.Ending:
+        """Follow the run, and then the replacements that outlive it."""
+        ending = await self._follow(self._run)
+        while others := await self._open_runs():
+            self._narrator.say(f"{others[0].id} is still running")
+            self._narrator.say(f"{others[0].id}: {((await self._follow(others[0])).outcome or 'failed')}")
+        return ending
+
+    async def _follow(self, run: Run) -> replacements.Ending:
+        async def on_progress(progress: Progress, view: ProgressView) -> None:
+            open_questions = [await self._handle(run, progress, view)]
+            children = _children_of(await open_run(self._client, run.id))
+            for child in [await open_run(self._client, each) for each in children]:
+                if child and child.workflow_type in PROCEDURES:
+                    open_questions.append(await self._handle_child(child, view))
+            await self._end_if_stuck(open_questions[1:] or open_questions, has_children=bool(children))
+
+        with ProgressView(self._narrator, workflow_id=run.id, verbose=self._verbose) as view:
+            return await follow(replacements.handle(self._client, run.id, None), view, on_progress)
+
+    async def _handle_child(self, child: Run, view: ProgressView) -> bool:
+        phase = child.typed_search_attributes.get(search_attributes.PHASE)
+        if phase not in (Phase.HELD, Phase.WAITING_FOR_NODE):
+            return False
+        progress = await replacements.progress(replacements.handle(self._client, child.id, child.run_id))
+        if progress is None:
+            return False
+        if (
+            progress.waiting_for
+            and (child.id, progress.waiting_since) not in self._answered | self._unanswered
+        ):
+            view.say(f"{child.id} waits for a decision: {progress.reason}")
+        return await self._handle(child, progress, view)
+
+    async def _handle(self, run: Run, progress: Progress, view: ProgressView) -> bool:
+        """Answer the run's question, if it has a new one; return whether a question is left open."""
+        self._seen[run.id] = progress
+        question = (run.id, progress.waiting_since)
+        if not progress.waiting_for or question in self._answered:
+            return False
+        if question in self._unanswered:
+            return True
+        answer = self._answer_without_asking(progress, view)
+        if answer is None and terminal.is_present():
+            with view.paused():
+                asking = questions.ask(PROCEDURES[run.workflow_type], progress, self._by)
+                reply = await _first_of(asking, self._until_answered_elsewhere(run, progress))
+            if isinstance(reply, Progress):
+                return False
+            answer = reply
+        if answer is None:
+            self._unanswered.add(question)
+            return True
+        self._answered.add(question)
+        await self._send(run, answer)
+        return False
+
+    def _answer_without_asking(self, progress: Progress, view: ProgressView) -> Answer | None:
+        if progress.waiting_for == APPROVAL:
+            if self._yes:
+                return Answer("approve", Approval(approver=self._by, comment="with --yes"))
+            self.lacked_terminal = not terminal.is_present()
+            declined = Answer("decline", Approval(approver=self._by, comment=NO_TERMINAL))
+            return declined if self.lacked_terminal else None
+        failed = [step for step in progress.steps if step.error][-1:]
+        if progress.waiting_for == "resolve" and self.was_cut_short(failed):
+            self._back_at = datetime.now(UTC)  # only once
+            why = "the step's time limit passed while the run was suspended"
+            view.say(f"{why}; checking everything again")
+            return Answer("resolve", Resolution(choice=Choice.RETRY, by=self._by, reason=why))
+        return None
+
+    async def _until_answered_elsewhere(self, run: Run, asked: Progress) -> Progress:
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            now = await replacements.progress(replacements.handle(self._client, run.id, None))
+            if now and now.waiting_since != asked.waiting_since:
+                return now
+
+    async def _send(self, run: Run, answer: Answer) -> None:
+        try:
+            await replacements.answer(
+                replacements.handle(self._client, run.id, None), *answer, within=ANSWER_TIMEOUT
+            )
+        except replacements.AnswerRejected as error:
+            print_message(f"the answer was rejected: {error}")
+        except TimeoutError as error:
+            raise CliError(f"{error}\n{how_to_go_on(run, can_roll_back=False)}", Exit.FAILED) from None
+
+    async def _end_if_stuck(self, open_questions: list[bool], *, has_children: bool) -> None:
+        """End the command if nothing advances without an answer that nobody gives here."""
+        if not all(open_questions):
+            self._stuck_since = None
+            return
+        self._stuck_since = self._stuck_since or time.monotonic()
+        if has_children and time.monotonic() - self._stuck_since < SETTLE_SECONDS:
+            return
+        lines, code = [], Exit.REFUSED
+        for run in await self._open_runs():
+            progress = self._seen.get(run.id)
+            if progress and (run.id, progress.waiting_since) in self._unanswered:
+                lines.append(f"{run.id} is suspended until it gets one of these answers:")
+                lines += [f"  {answer_commands.command(choice, run.id)}" for choice in progress.choices]
+            if standing_of(run, progress).changes is Changes.IRREVERSIBLE:
+                code = Exit.INCOMPLETE
+        if lines:
+            raise CliError("\n".join(lines), code)
+
+    # Ctrl-C
+
+    @contextmanager
+    def _catching_signals(self) -> Iterator[None]:
+        loop = asyncio.get_running_loop()
+        for number in SIGNALS:
+            loop.add_signal_handler(number, self._signals.put_nowait, number)
+        try:
+            yield
+        finally:
+            for number in SIGNALS:
+                loop.remove_signal_handler(number)
+
+    async def _after_signal(self, number: signal.Signals) -> Callable[[], Awaitable[None]] | None:
+        """Say what state the cluster is in, and return what to send before the worker continues.
+
+        The worker is stopped, so the state stays true while the person decides.
+        """
+        standings = {run.id: standing_of(run, self._seen.get(run.id)) for run in await self._open_runs()}
+        if not standings:
+            return None
+        for workflow_id, standing in standings.items():
+            print_message(f"{workflow_id}: {standing.words}")
+        changes = {standing.changes for standing in standings.values()}
+        choice = "later"
+        if number is signal.SIGINT and changes == {Changes.NONE} and self._signals.empty():
+            choice = "rollback"
+        elif number is signal.SIGINT and terminal.is_present():
+            offered = (
+                {"rollback": "undo what can be undone, and stop"} if Changes.REVERSIBLE in changes else {}
+            )
+            offered |= {"continue": "go on", "later": "exit now; the same command continues from here"}
+            with suppress(terminal.NoAnswer):
+                choice = str(await _first_of(terminal.choose(offered), self._signals.get()))
+        if choice == "rollback":
+            return lambda: self.stop(SignedReason(by=self._by, reason="Ctrl-C"))
+        if choice == "continue":
+            return None
+        raise CliError(how_to_go_on(self._run, can_roll_back=changes != {Changes.IRREVERSIBLE}), 128 + number)
+
+
+def _children_of(run: Run | None) -> list[str]:
+    return [child.workflow_id for child in run.raw_description.pending_children] if run else []
+
+
+async def _first_of(*coroutines: Coroutine[Any, Any, Any]) -> Any:
+    """The result of the coroutine that ends first; the others are cancelled."""
+    tasks = [asyncio.create_task(each) for each in coroutines]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+    return next(task for task in tasks if task in done).result()

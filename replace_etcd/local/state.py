@@ -1,0 +1,127 @@
+"""The private directory in which local mode keeps everything about one Kubernetes cluster."""
+
+import asyncio
+import fcntl
+import hashlib
+import os
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+from typing import IO
+
+from replace_etcd.cluster import NAMESPACE, AdminCluster
+from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.local import LocalError
+from replace_etcd.local.server_host import QUEUES
+from replace_etcd.settings import state_directory
+
+PRIVATE = 0o700
+KEEP_SNAPSHOTS = timedelta(days=7)
+KNOWN_CLUSTER_SECONDS = 5.0
+"""After this time without a response, the cluster that was last seen at the address is assumed."""
+
+
+@dataclass(frozen=True)
+class State:
+    """The state directory of one cluster.
+
+    Each replacement has a task queue of its own, so that a command's worker advances no other run. The queue's file
+    exists until its runs have ended, and is locked by the command that attends them.
+    """
+
+    directory: Path
+
+    @property
+    def audit(self) -> str:
+        """The URL of the audit database."""
+        return f"sqlite:///{self.directory / 'audit.db'}"
+
+    @property
+    def snapshots(self) -> Path:
+        """The directory of snapshots, with a folder for each namespace."""
+        return self.directory / "snapshots"
+
+    def lock_queue(self, task_queue: str) -> IO[bytes] | None:
+        """Lock a task queue until the returned file is closed or the process ends; None if it is locked already."""
+        file = (self.directory / QUEUES / task_queue).open("ab")
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            file.close()
+            return None
+        return file
+
+    def is_attended(self, task_queue: str) -> bool:
+        """Whether a command has locked the task queue."""
+        try:
+            with (self.directory / QUEUES / task_queue).open("rb") as file:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
+
+    def forget_queue(self, task_queue: str) -> None:
+        """Note that all runs of the task queue have ended."""
+        (self.directory / QUEUES / task_queue).unlink(missing_ok=True)
+
+    async def remove_old_snapshots(self, is_unfinished: Callable[[str], Awaitable[bool]]) -> list[Path]:
+        """Delete the files older than `KEEP_SNAPSHOTS`, except in namespaces with an unfinished replacement."""
+        before, removed = time.time() - KEEP_SNAPSHOTS.total_seconds(), []
+        for folder in self.snapshots.iterdir():
+            with suppress(FileNotFoundError):  # another command removes them, too
+                old = [file for file in folder.glob("*") if file.is_file() and file.stat().st_mtime < before]
+                if old and not await is_unfinished(folder.name):
+                    for file in old:
+                        file.unlink()
+                        removed.append(file)
+        return removed
+
+
+async def state_of(cluster: AdminCluster, address: str) -> State:
+    """Find or create the state of a cluster. `address` is its server and certificate authority in the kubeconfig.
+
+    The UID of `kube-system` names the directory, since names of contexts and addresses of tunnels change. The address
+    names it for a person who may not read that namespace, and finds it again while the API server is down.
+    """
+    root, digest = state_directory() / "local", hashlib.sha256(address.encode()).hexdigest()[:32]
+    try:
+        _make_private(root, root / "addresses")
+        last_seen = root / "addresses" / digest
+        known = last_seen.read_text() if last_seen.exists() else ""
+        name = await _uid_of(cluster, is_known=bool(known)) or known or f"address-{digest}"
+        state = State(root / name)
+        _make_private(state.directory, state.directory / QUEUES, state.snapshots)
+        if name != known:
+            last_seen.write_text(name)
+    except OSError as error:
+        raise LocalError(
+            f"the state directory cannot be used: {error}; set XDG_STATE_HOME to a directory of your own"
+        ) from error
+    return state
+
+
+async def _uid_of(cluster: AdminCluster, *, is_known: bool) -> str:
+    try:
+        async with asyncio.timeout(KNOWN_CLUSTER_SECONDS if is_known else None):
+            found = await cluster.get(NAMESPACE, "kube-system")
+    except Forbidden:
+        return ""
+    except (ReplacementError, TimeoutError) as error:
+        if is_known:
+            return ""
+        raise LocalError(f"the API server cannot be used: {error}") from error
+    uid = str(found["metadata"]["uid"]) if found else ""
+    return uid if uid.replace("-", "").isalnum() else ""  # it becomes a file name
+
+
+def _make_private(*directories: Path) -> None:
+    for directory in directories:
+        directory.mkdir(mode=PRIVATE, parents=True, exist_ok=True)
+        if directory.stat().st_uid != os.geteuid():
+            raise PermissionError(f"{directory} belongs to another user")
+        directory.chmod(PRIVATE)
+        if directory.stat().st_mode & 0o077:
+            raise PermissionError(f"the file system of {directory} does not keep other users out")

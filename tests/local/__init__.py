@@ -1,0 +1,1 @@
+"""Local mode: commands that bring their own Temporal server and worker."""
