@@ -20,6 +20,7 @@ from workflows.fleet.replicas import FailedReplicas
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failed_replicas import (
         GOOD,
+        NONE_FOUND,
         WORKFLOW_TYPE,
         Continued,
         FailedReplica,
@@ -32,9 +33,10 @@ with workflow.unsafe.imports_passed_through():
         in_words,
         worst_outcome,
     )
+    from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import Approval, NodeDown, Resolution
-    from replace_etcd.models.result import Outcome, Progress
+    from replace_etcd.models.result import Outcome, Overview, Progress
     from replace_etcd.temporal.failed_replicas import page
     from replace_etcd.temporal.text_limits import show_page
 
@@ -146,7 +148,7 @@ class ReplaceFailedReplicas:
     async def _finish(self, outcome: Outcome, reason: str) -> FailedReplicasResult:
         """Return the result. Unless the outcome is good, raise an error that has the result as its detail."""
         state = self._replicas.state
-        found = in_words(state.replicas) or "no failed replica was found"
+        found = in_words(state.replicas) or NONE_FOUND
         # A replica's line has only the start of its reason, so one reason is given in full; a plan shows all.
         first = "" if self._replicas.request.dry_run else first_reason(state.replicas, outcome)
         self._outcome, self._reason = (
@@ -188,7 +190,14 @@ class ReplaceFailedReplicas:
             choices=self._approval.choices,
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
+            overview=self._overview(),
         )
+
+    def _overview(self) -> Overview:
+        if self._phase is Phase.WAITING_FOR_APPROVAL:
+            rows = self._replicas.state.replicas
+            return Overview(changes=changes_of_replicas(rows), findings=findings_of_replicas(rows))
+        return Overview(running={each.workflow_id: each.run_id for each in self._replicas.at(Stage.RUNNING)})
 
     @property
     def _phase(self) -> Phase:

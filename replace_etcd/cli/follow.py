@@ -11,12 +11,15 @@ from temporalio.service import RPCError
 from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.exits import exit_code, print_message
 from replace_etcd.cli.render import json_output
-from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.render.progress import Narrator, ProgressView, ReplicaProgress
 from replace_etcd.cli.render.replacements import print_ending
+from replace_etcd.models.failed_replicas import ID_PREFIX
 from replace_etcd.models.result import Progress
 from replace_etcd.temporal import replacements
 
 POLL_SECONDS = 0.3
+REPLICAS_PER_POLL = 3
+"""The more replacements run at once, the less often each is queried: a query is work for the worker that replaces."""
 
 OnProgress = Callable[[Progress, ProgressView], Awaitable[None]]
 """Awaited with each progress after the view has printed it, and cancelled when the run ends. It answers the run's
@@ -42,6 +45,9 @@ async def follow(
 
 
 async def _poll(run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None) -> NoReturn:
+    if run.id.startswith(ID_PREFIX):  # that workflow continues as a new run when its history grows long
+        run = _handle(run, run.id, None)
+    running: dict[str, str] = {}
     while True:
         try:
             progress, attempt = await replacements.progress_and_attempt(run)
@@ -49,9 +55,34 @@ async def _poll(run: replacements.Handle, view: ProgressView, on_progress: OnPro
             pass  # the task that waits for the end of the run reports a lasting outage
         else:
             view.update(progress, attempt, with_answers=on_progress is None)
+            running = progress.overview.running if progress and progress.overview else {}
+            view.update_replicas(await _progress_of_replicas(run, running))
             if progress and on_progress:
                 await on_progress(progress, view)
-        await asyncio.sleep(POLL_SECONDS)
+        await asyncio.sleep(POLL_SECONDS * (1 + len(running) / REPLICAS_PER_POLL))
+
+
+async def _progress_of_replicas(
+    run: replacements.Handle, running: dict[str, str]
+) -> dict[str, ReplicaProgress]:
+    """The progress of each of these replacements for which a worker answers, by workflow id."""
+    handles = [_handle(run, workflow_id, run_id) for workflow_id, run_id in running.items()]
+    answers = await asyncio.gather(*map(replacements.progress_and_attempt, handles), return_exceptions=True)
+    found = {}
+    for workflow_id, answer in zip(running, answers, strict=True):
+        if isinstance(answer, RPCError):
+            continue  # as for the run itself
+        if isinstance(answer, BaseException):
+            raise answer
+        progress, attempt = answer
+        if progress:
+            found[workflow_id] = progress, attempt
+    return found
+
+
+def _handle(beside: replacements.Handle, workflow_id: str, run_id: str | None) -> replacements.Handle:
+    """The handle of another run on the same Temporal; the SDK has no public name for a handle's client."""
+    return replacements.handle(beside._client, workflow_id, run_id)
 
 
 async def follow_to_exit_code(

@@ -31,6 +31,7 @@ WORKFLOW_TYPE = "ReplaceFailedReplicas"
 ID_PREFIX = "replace-failed-etcd."
 LONGEST_REASON = 300
 """Reasons are truncated so that thousands of rows fit into one Temporal payload. The replacement has the full text."""
+NONE_FOUND = "no failed replica was found"
 GOOD = (Outcome.PLANNED, Outcome.REPLACED)
 
 AtLeastOne = Annotated[int, Field(ge=1, le=10_000)]
@@ -115,6 +116,9 @@ class FailedReplica(Message):
     """When the replica's node last renewed its Lease; None if the node is Ready."""
     is_held: bool = False
     """Whether the replacement failed after the member was removed, and is on hold until a person decides."""
+    claim_to_delete: IfSet[str] = ""
+    volume_to_keep: IfSet[str] = ""
+    """With `new_volume`: the PersistentVolume of `claim_to_delete`, which stays on the dead node."""
 
     @property
     def state(self) -> str:

@@ -73,6 +73,17 @@ def one_line(reason: str) -> str:
     return "; ".join(reason.replace(":\n", ": ").splitlines())
 
 
+class Overview(Message):
+    """The part of a run's progress that only the command line's text needs. It is no part of `--json` or of the API."""
+
+    changes: list[str] = []
+    """While the run waits for approval: what it will do, each a clause that follows "will"."""
+    findings: list[Check] = []
+    """While the run of many replicas waits for approval: the warnings and refusals of their plans."""
+    running: dict[str, str] = {}
+    """For the run of many replicas: the run id of each running replacement, by its workflow id."""
+
+
 class Progress(Message):
     """The answer to the query `progress`. `reason` says why the replacement waits, or why it ended.
 
@@ -93,3 +104,4 @@ class Progress(Message):
     verdicts: list[Check] = []
     actions: list[str] = []
     drained: list[DrainedPod] = []
+    overview: IfSet[Overview | None] = None

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.models.plan import TAKE_SNAPSHOT
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
 
@@ -25,8 +26,7 @@ def actions_of(
     """Return the actions of the replacement, in the order of its steps."""
     actions = _changes(request, target, has_backup=has_backup)
     if takes_snapshot and not target.is_removed:
-        snapshot = "take a snapshot of a survivor, and store it on the worker"
-        actions.insert(actions.index(_removal(target)), snapshot)
+        actions.insert(actions.index(_removal(target)), TAKE_SNAPSHOT)
     return actions
 
 

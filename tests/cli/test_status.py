@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 
 import pytest
 from temporalio.client import Client
@@ -67,11 +66,11 @@ async def test_waiting_replacement_shows_the_decision_it_waits_for(
         answer = await terminal("status", user_cluster)
         programs = await terminal("status", user_cluster, "--json")
     assert "waits for approval until 20" in answer.out
-    assert f"replace-etcd approve {user_cluster}  carry out this plan" in answer.out
-    assert f"replace-etcd decline {user_cluster}  change nothing" in answer.out
-    assert "warn    survivors' last start  1 min ago (find out why)\n" in answer.out
-    assert "  1. remove member b1\n" in answer.out
-    assert re.search(r"^evicts +kube-system/dns-0", answer.out, re.MULTILINE)
+    assert f"carry out this plan:\n  replace-etcd approve {user_cluster}\n" in answer.out
+    assert f"change nothing:\n  replace-etcd decline {user_cluster}\n" in answer.out
+    assert "warn  survivors' last start: 1 min ago (find out why)\n" in answer.out
+    assert "will  remove member b1 (no way back)\n" in answer.out
+    assert "kube-system/dns-0" in answer.out
     assert (programs.json["actions"], programs.json["drained"][0]["name"]) == (plan["actions"], "dns-0")
 
 

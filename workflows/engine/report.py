@@ -8,16 +8,17 @@ from temporalio.exceptions import ApplicationError
 
 from workflows.engine.activities import start
 from workflows.engine.audit import AuditTrail
-from workflows.engine.questions import Questions
+from workflows.engine.questions import APPROVAL, Questions
 from workflows.engine.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.errors import ALWAYS_FINAL
+    from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
     from replace_etcd.models.request import ReplacementRequest
-    from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Snapshot
+    from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult, Snapshot
     from replace_etcd.models.steps import RunReference
     from replace_etcd.temporal.details import details
     from replace_etcd.temporal.search_attributes import (
@@ -77,6 +78,7 @@ class Report:
     def progress(self) -> Progress:
         """Return the answer to the query `progress`."""
         steps, question = self._steps, self._questions.open
+        to_approve = self.plan if question and question.waiting_for == APPROVAL else None
         return Progress(
             phase=steps.phase,
             outcome=self.outcome,
@@ -92,6 +94,7 @@ class Report:
             verdicts=self.plan.checks if self.plan else [],
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],
+            overview=Overview(changes=changes_of(to_approve)) if to_approve else None,
         )
 
     async def end_as_cancelled(self, what: str) -> NoReturn:

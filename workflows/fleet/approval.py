@@ -12,7 +12,7 @@ from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
-    from replace_etcd.models.failed_replicas import Stage, in_words
+    from replace_etcd.models.failed_replicas import FailedReplica, Stage, in_words
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution
 
@@ -75,7 +75,9 @@ class FleetApproval:
         more = f" and {len(planned) - MAX_NAMED_REPLICAS} more" if len(planned) > MAX_NAMED_REPLICAS else ""
         lost = [f"{node} is not Ready" for node in self._replicas.lost_nodes()]
         found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
-        why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
+        why = (
+            f"{found}; to be replaced, {request.at_once} at once: {named}{more}{_claims_and_volumes(planned)}"
+        )
         if not await self._ask(APPROVAL, ["approve", "decline"], request.limits.approval, why):
             return f"nobody approved within {request.limits.approval}"
         if self._declined:
@@ -152,3 +154,17 @@ class FleetApproval:
         if self.open and self.open.waiting_for == APPROVAL:
             return bool(self._replicas.state.approved or self._declined)
         return self._resolved is not None
+
+
+def _claims_and_volumes(planned: list[FailedReplica]) -> str:
+    """The part of the question that says which claims `new_volume` deletes, and which volumes are kept."""
+    moved = [each for each in planned if each.volume_to_keep]
+    if not moved:
+        return ""
+    named = moved[:MAX_NAMED_REPLICAS]
+    more = f" and {len(moved) - len(named)} more" if len(moved) > len(named) else ""
+    claims = ", ".join(f"{each.user_cluster}/{each.claim_to_delete}" for each in named)
+    volumes = ", ".join(each.volume_to_keep for each in named)
+    return (
+        f"; --new-volume deletes the claims {claims}{more}, and keeps their PersistentVolumes {volumes}{more}"
+    )

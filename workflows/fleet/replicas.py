@@ -160,6 +160,8 @@ class FailedReplicas:
             row.replica, row.node, row.approved_digest = target.replica, target.node, digest(target)
             row.digest_without_node = "" if target.node_ready else digest(target.without_node)
             row.lost_lease = None if target.node_ready else target.node_lease
+            if target.volume_to_leave:
+                row.claim_to_delete, row.volume_to_keep = target.claim, target.volume_to_leave
             row.explain(
                 "; ".join(
                     each.evidence for each in preflight_result.plan.checks if each.verdict is Verdict.WARN

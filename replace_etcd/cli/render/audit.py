@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from calendar import month_abbr
 
-from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
@@ -12,6 +11,7 @@ from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
+from replace_etcd.cli.render.text import new_console, print_text, without_commands
 from replace_etcd.models.notice import WaitReason
 
 SHORT_ID = 13
@@ -26,7 +26,7 @@ WAITS: dict[str, str] = {
 
 def print_page(page: Page) -> None:
     """Print one page of `audit list`: one line per replacement, or several lines on a narrow terminal."""
-    console = Console(highlight=False)
+    console = new_console()
     if not page.items:
         console.print("no replacement in the audit matches")
         return
@@ -72,7 +72,7 @@ def _narrow(page: Page) -> Table:
 
 def print_year(year: Year) -> None:
     """Print the replacements of a year as a calendar, with a line for each month and a column for each day."""
-    console = Console(highlight=False)
+    console = new_console()
     outcomes = "".join(f", {count} {name.replace('_', ' ')}" for name, count in year.outcomes.items())
     console.print(f"{year.year}: {year.total} in all{outcomes}", markup=False)
     console.print()
@@ -92,20 +92,20 @@ def print_year(year: Year) -> None:
 
 def print_details(details: ReplacementDetails) -> None:
     """Print one replacement with a table of its steps."""
-    console = Console(highlight=False)
+    console = new_console()
     view = details.replacement
     for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):
         console.print(line, markup=False)
-    if view.reason:  # not wrapped here, so that a command in it can be copied
-        console.print(view.reason, markup=False, soft_wrap=True)
+    if view.reason:
+        print_text(console, view.reason)
     table = Table("UTC", "took", "attempts", "step", "")
     for step in details.steps:
         table.add_row(
             f"{step.started_at:%H:%M:%S}",
             lasted((step.finished_at - step.started_at).total_seconds()),
             str(step.attempts or "-"),
-            step.summary or step.name,
-            step.error or step.note,
+            Text(step.summary or step.name),
+            Text(without_commands(step.error or step.note)),
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
@@ -129,7 +129,7 @@ def _state(view: ReplacementView) -> str:
 
 def print_verification(found: Verification) -> None:
     """Print each problem of the hash chain, a summary, and the hash of the last event."""
-    console = Console(soft_wrap=True, highlight=False)
+    console = new_console()
     for problem in found.problems:
         console.print(problem, markup=False)
     verdict = f"{len(found.problems)} problems" if found.problems else "the chain is intact"

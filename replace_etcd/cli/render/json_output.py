@@ -55,7 +55,9 @@ def running_run(
     has_worker: bool,
 ) -> dict[str, Any]:
     """The document for a running replacement; without `progress`, only the phase is known."""
-    state: dict[str, Any] = progress.model_dump(mode="json") if progress else {"phase": phase}
+    state: dict[str, Any] = (
+        progress.model_dump(mode="json", exclude={"overview"}) if progress else {"phase": phase}
+    )
     if attempt is not None:
         heard_at = attempt.heard_at.isoformat() if attempt.heard_at else None
         state["attempt"] = {**asdict(attempt), "heard_at": heard_at}

@@ -1,160 +1,207 @@
-"""Prints a plan: the diagnosis, the checks, the steps, and whether the drain evicts or leaves each pod."""
+"""Prints a plan on one screen: the diagnosis, the changes, the warnings and refusals, and the command to run next.
+
+What needs attention comes last, so that it is next to the prompt. `verbose` adds the passed checks, every step, and the
+pods of the drain.
+"""
 
 from __future__ import annotations
 
 import shlex
-import sys
 from collections.abc import Sequence
 
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.cli import invocation
+from replace_etcd.cli.app import LEADING_OPTIONS
+from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_text, without_commands
+from replace_etcd.models.advice_text import printable, way_out_of
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.overview import changes_of
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, Check, DrainedPod, Plan, Verdict
-from replace_etcd.models.result import Progress
+from replace_etcd.models.recovered import needs_no_replacement
+from replace_etcd.models.result import Overview, Progress
 
-COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "red"}
+COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "bold red"}
 WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
+ROWS_FOR_FINDINGS = 16
+"""Of a screen of 24 rows, what the count, the next commands and the prompt leave for warnings and refusals."""
 
 
 def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
-    """Print the diagnosis, all checks, the steps and the pods of the drain.
-
-    A plan that was refused before the members were queried has no diagnosis, and leads with the evidence of its first
-    refusal instead.
-    """
-    if plan.diagnosis is None and plan.refusals:
-        _print_line(console, plan.refusals[0].evidence, "bold")
-        console.print()
+    """Print a plan. Without a diagnosis, a refused plan leads with the evidence of its first refusal."""
+    is_needless = needs_no_replacement(plan)
+    checks = [check for check in plan.checks if not (is_needless and check in plan.refusals)]
+    has_more = verbose or any(check.verdict is Verdict.WARN for check in checks)
+    if plan.diagnosis is None and plan.refusals and has_more and not is_needless:
+        print_prose(console, plan.refusals[0].evidence, "bold")
     print_diagnosis(console, plan.diagnosis)
-    print_checks(console, [check for check in plan.checks if verbose or check.verdict is not Verdict.OK])
-    _print_actions(console, plan.actions)
-    _print_drain(console, plan.drained)
+    if verbose:
+        _print_details(console, checks, plan.actions, plan.drained)
+    print_changes(console, changes_of(plan))
+    print_findings(console, checks, offers_more=not verbose)
+    for check in plan.refusals if is_needless else []:
+        print_text(console, check.way_out, "bold green")
 
 
 def print_plan_to_approve(console: Console, progress: Progress, *, verbose: bool = False) -> None:
-    """If the run waits for approval, print the diagnosis, the warnings, the steps, and the pods to be evicted."""
+    """If the run waits for approval, print its plan as `print_plan` does."""
     if progress.waiting_for != "approval":
         return
+    overview = progress.overview or Overview()
     console.print()
     print_diagnosis(console, progress.diagnosis)
-    print_checks(
-        console, [check for check in progress.verdicts if verbose or check.verdict is not Verdict.OK]
-    )
-    _print_actions(console, progress.actions)
-    _print_drain(console, [pod for pod in progress.drained if pod.evict])
+    if verbose:
+        _print_details(console, progress.verdicts, progress.actions, progress.drained)
+    elif not overview.changes:  # the worker is of a release without the overview
+        _print_details(console, [], progress.actions, [pod for pod in progress.drained if pod.evict])
+    print_changes(console, overview.changes)
+    print_findings(console, progress.verdicts, offers_more=not verbose)
+    print_findings_of_replicas(console, overview.findings)
 
 
 def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
     """Print the cause of the failure and its remedy, then the end of each log in which no cause was recognised."""
     if diagnosis is None:
         return
-    _print_line(console, diagnosis.summary, "bold")
+    print_prose(console, diagnosis.summary, "bold")
     for member in diagnosis.failed:
         if member.log:
-            _print_line(console, f"the last lines of the log of {member.pod}:")
+            print_line(console, f"the last lines of the log of {member.pod}:")
         for line in member.log:
-            _print_line(console, f"  | {line}", "dim")
-    console.print()
+            print_line(console, f"  | {line}", "dim")
 
 
-def print_advice(console: Console, text: str) -> None:
-    """Print advice on one line, or, if it contains commands, with each clause and each command on its own line."""
-    lines = lines_of(text)
-    for line in lines if any(map(is_command, lines)) else [text]:
-        _print_line(console, f"  {line}" if is_command(line) else line)
+def print_changes(console: Console, changes: Sequence[str]) -> None:
+    """Print what a start will do."""
+    for change in changes:
+        print_prose(console, change, label=Text("will  ", "cyan"))
+
+
+def print_findings(console: Console, checks: Sequence[Check], *, offers_more: bool = False) -> None:
+    """Print the warnings, the refusals, and how many checks passed.
+
+    If the first findings have left the screen by then, all findings are named once more.
+    """
+    findings = _worst_last([check for check in checks if check.verdict is not Verdict.OK])
+    with console.capture() as captured:
+        for check in findings:
+            _print_check(console, check)
+    for check in findings:
+        _print_check(console, check)
+    rows = sum(
+        1 + (len(line) - 1) // console.width for line in Text.from_ansi(captured.get()).split() if line
+    )
+    for verdict in (Verdict.WARN, Verdict.REFUSE) if rows > ROWS_FOR_FINDINGS else ():
+        if names := [check.name for check in findings if check.verdict is verdict]:
+            print_prose(console, f"{len(names)} in all, see above: {'; '.join(names)}", label=_label(verdict))
+    if passed := len(checks) - len(findings):
+        more = "; --verbose shows every check and step" if offers_more else ""
+        print_prose(
+            console, f"{passed} check{'' if passed == 1 else 's'} passed{more}", label=_label(Verdict.OK)
+        )
+
+
+def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> None:
+    """Print the warnings and refusals of many replicas, which are stored shortened, and how to see them in full."""
+    if not findings:
+        return
+    shortened = []
+    for each in findings:
+        text = without_commands(each.evidence.removeprefix("refused by the preflight: "))
+        shortened.append(Check.of(each.name, each.verdict, text))
+    print_findings(console, shortened)
+    worst = _worst_last(findings)[-1].name.partition(",")[0]
+    option = " --new-volume" if "--new-volume" in invocation.words() else ""
+    print_text(console, f"for the details of a replica: replace-etcd plan --user-cluster {worst}{option}")
 
 
 def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
     """Print the `start` command for the plan just shown, and also with `--drain replica` if a check recommends it."""
-    command = (
-        f"  {shlex.join(['replace-etcd', 'start', *sys.argv[2:]])}"  # `start` accepts all options of `plan`
-    )
-    console.print("carry it out with:", markup=False)
-    console.print(command, markup=False, soft_wrap=True)
+    words = _words_of_start(invocation.words())
+    commands = {"carry it out with:": words}
     if any(REPLICA_RECOMMENDED in check.evidence for check in checks):
-        console.print("or, so that no other pod is moved:", markup=False)
-        console.print(f"{command} --drain replica", markup=False, soft_wrap=True)
+        commands["or, so that no other pod is moved:"] = [*_without_drain(words), "--drain", "replica"]
+    for sentence, arguments in commands.items():
+        print_line(console, sentence)
+        # Not through `as_typed`: the words have the options that select the cluster already.
+        console.print(Text(f"  {invocation.program()} {shlex.join(arguments)}", "bold"), soft_wrap=True)
+
+
+def _words_of_start(typed: list[str]) -> list[str]:
+    """Turn the arguments of `plan` or `start --dry-run` into those of `start`, which accepts all options of `plan`."""
+    at = 0
+    while at < len(typed) and typed[at].startswith("-"):
+        at += 2 if typed[at] in LEADING_OPTIONS else 1
+    return ["start", *(word for word in [*typed[:at], *typed[at + 1 :]] if word != "--dry-run")]
+
+
+def _without_drain(words: list[str]) -> list[str]:
+    pairs = zip(["", *words], words, strict=False)
+    return [word for before, word in pairs if "--drain" not in (before, word.partition("=")[0])]
 
 
 def print_checks(console: Console, checks: Sequence[Check]) -> None:
-    """Print the checks, as a table on a terminal and otherwise one per line, then the commands of their remedies.
-
-    Refusals come last, so that they are next to the prompt.
-    """
-    if not checks:
-        return
-    rows = sorted(checks, key=lambda check: WORST_LAST.index(check.verdict))
-    if console.is_terminal:
-        table = Table("VERDICT", "CHECK", "EVIDENCE", box=None, pad_edge=False)
-        for check in rows:
-            verdict = Text(check.verdict.value, style=COLOURS[check.verdict])
-            table.add_row(verdict, check.name, _evidence(check))
-        table.columns[0].no_wrap = True
-        console.print(table)
-    else:
-        width = max(len(check.name) for check in rows)
-        for check in rows:
-            line = f"{check.verdict.value:<7} {check.name:<{width}}  {_evidence(check)}"
-            _print_line(console, line)
-    console.print()
-    for check in rows:
-        if check.commands:
-            _print_remedy(console, check)
+    """Print every check, refusals last. In a file or a pipe, each check is one line, apart from its commands."""
+    width = max((len(check.name) for check in checks), default=0)
+    for check in _worst_last(checks):
+        label = Text(f"{check.verdict.value:<8}", COLOURS[check.verdict])
+        if console.is_terminal:
+            _print_check(console, check, label)
+        else:
+            _print_check(console, check, label, f"{check.name:<{width}}  ", wrap=False)
 
 
-def _evidence(check: Check) -> Text:
-    evidence = Text(printable(check.evidence))
-    if check.way_out and not check.commands:
-        evidence.append(f" ({printable(check.way_out)})", style=_style(check))
-    return evidence
-
-
-def _style(check: Check) -> str:
-    return "bold" if check.verdict is Verdict.REFUSE else "dim"
-
-
-def _print_remedy(console: Console, check: Check) -> None:
-    """Print a check's remedy below the table: in a table cell, a command would be wrapped and could not be pasted."""
-    way_out = way_out_of(check)
-    _print_line(console, f"{check.name}: {way_out.sentence}:", _style(check))
+def _print_check(
+    console: Console, check: Check, label: Text | None = None, name: str = "", *, wrap: bool = True
+) -> None:
+    label, way_out = label or _label(check.verdict), way_out_of(check)
+    text = f"{name or f'{check.name}: '}{check.evidence}"
+    if way_out.sentence:
+        text += f"; {way_out.sentence}:" if way_out.commands else f" ({way_out.sentence})"
+    print_prose(console, text, label=label, wrap=wrap)
+    indent = " " * len(label)
     for command in way_out.commands:
-        _print_line(console, f"  {command}")
-    if way_out.afterwards:
-        _print_line(console, way_out.afterwards, _style(check))
-    console.print()
+        print_line(console, f"{indent}  {command}")
+    print_prose(console, way_out.afterwards, label=Text(indent), wrap=wrap)
 
 
-def _print_line(console: Console, text: str, style: str = "") -> None:
-    """Print text literally: not wrapped, and without interpreting markup, emoji codes or control characters."""
-    console.print(Text(printable(text), style=style), soft_wrap=True)
+def _label(verdict: Verdict) -> Text:
+    return Text(f"{verdict.value:<4}  ", COLOURS[verdict])
 
 
-def _print_actions(console: Console, actions: Sequence[str]) -> None:
+def _worst_last(checks: Sequence[Check]) -> list[Check]:
+    return sorted(checks, key=lambda check: WORST_LAST.index(check.verdict))
+
+
+def _print_details(
+    console: Console, checks: Sequence[Check], actions: Sequence[str], pods: Sequence[DrainedPod]
+) -> None:
+    """Print the checks that passed, the numbered steps, and whether the drain evicts or leaves each pod."""
+    if passed := [check for check in checks if check.verdict is Verdict.OK]:
+        console.print()
+        print_checks(console, passed)
+        console.print()
     for number, action in enumerate(actions, 1):
-        console.print(f"{number:>3}. {action}", markup=False, soft_wrap=True)
+        print_prose(console, action, label=Text(f"{number:>3}. "), wrap=console.is_terminal)
     if actions:
         console.print()
-
-
-def _print_drain(console: Console, pods: Sequence[DrainedPod]) -> None:
-    if not pods:
-        return
-    table = Table("DRAIN", "POD", "REASON", box=None, pad_edge=False)
-    for pod in sorted(pods, key=lambda pod: (not pod.evict, pod.namespace, pod.name)):
-        table.add_row(
-            "evicts" if pod.evict else "leaves", Text(f"{pod.namespace}/{pod.name}"), Text(pod.reason)
-        )
-    console.print(table)
-    console.print()
+    if pods:
+        table = Table("DRAIN", "POD", "REASON", box=None, pad_edge=False)
+        table.columns[1].overflow = "fold"
+        for pod in sorted(pods, key=lambda pod: (not pod.evict, pod.namespace, pod.name)):
+            name = Text(f"{pod.namespace}/{pod.name}")
+            table.add_row("evicts" if pod.evict else "leaves", name, Text(printable(pod.reason)))
+        console.print(table)
+        console.print()
 
 
 def print_doctor_report(report: DoctorReport | None, checks: list[Check]) -> None:
     """Print the checks of `doctor`, and which worker took part in them."""
-    console = Console(highlight=False)
+    console = new_console()
     print_checks(console, checks)
     if report:
-        console.print(f"checked by the worker {report.version} on {report.host}", markup=False)
+        console.print()
+        print_line(console, f"checked by the worker {report.version} on {report.host}")

@@ -6,7 +6,7 @@ Finished steps are printed once, above the status line, so that they remain in t
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from textwrap import shorten
@@ -19,8 +19,20 @@ from rich.markup import escape
 from rich.spinner import Spinner
 from rich.text import Text
 
+from replace_etcd.cli.invocation import as_typed
 from replace_etcd.cli.render.plan import print_plan_to_approve
+from replace_etcd.cli.render.text import (
+    commands_in,
+    print_labelled,
+    print_line,
+    print_prose,
+    print_text,
+    without_commands,
+)
+from replace_etcd.models.advice_text import printable
+from replace_etcd.models.failed_replicas import ID_PREFIX
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+from replace_etcd.models.recovered import news_of_step
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.temporal.answer_commands import ANSWERS, command
 from replace_etcd.temporal.replacements import AttemptStatus
@@ -36,6 +48,14 @@ WAITS = {
     "resolve": "held, waits for a decision",
     "node": "waits for its node",
 }
+NO_LONGER_WAITS = {
+    "approval": "no longer waits for approval",
+    "resolve": "no longer held",
+    "node": "no longer waits for its node",
+}
+WIDE_TERMINAL = 110
+"""From this width on, a terminal shows the steps in columns, with their durations."""
+ReplicaProgress = tuple[Progress, AttemptStatus | None]
 PHASES = (Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING, *PAST_THE_REMOVAL)
 
 
@@ -55,13 +75,13 @@ class Narrator:
 
     def say(self, text: str) -> None:
         """Print one line of plain text."""
-        self.markup(escape(text))
+        self.markup(escape(as_typed(text)))
 
     def markup(self, text: str, *, clip: bool = False) -> None:
         """Print one line of Rich markup; with `clip`, a terminal shows only what fits on one row."""
         line = f"[dim]{self._clock() - self._began:6.1f} s[/]  {text}"
         if clip and self.console.is_terminal:
-            self.console.print(line, no_wrap=True, overflow="ellipsis")
+            self.console.print(line, no_wrap=True, overflow="ellipsis", soft_wrap=False)
         else:
             self.console.print(line, soft_wrap=True)
 
@@ -85,7 +105,10 @@ class ProgressView:
         self._attempt: AttemptStatus | None = None
         self._worker_answers = True
         self._printed_steps = 0
-        self._printed_question: object = None
+        self._questions: dict[str, Progress] = {}
+        self._printed_advice: set[tuple[str, ...]] = set()
+        self._replicas: dict[str, ReplicaProgress] = {}
+        self._replica_steps: dict[str, _LongStep] = {}
         self._long_step = _LongStep()
         self._spinner = Spinner("line")
         self._live = self._new_live() if narrator.console.is_terminal else None
@@ -133,58 +156,107 @@ class ProgressView:
         if progress is None:
             return
         self._progress, self._attempt = progress, attempt
+        question = progress if with_answers else progress.model_copy(update={"choices": []})
+        self._close_question(self._workflow_id, question)
         self.finished(progress.steps)
-        seconds = self._seconds_in_step()
+        seconds = self._seconds_in_step(progress)
         if self._live is None and seconds is not None:
             for line in self._long_step.lines(progress, attempt, seconds):
                 self._narrator.markup(line)
-        self._print_question(progress if with_answers else progress.model_copy(update={"choices": []}))
+        if self._live and attempt:
+            self._print_advice(attempt)
+        self._print_question(self._workflow_id, question)
 
     def finished(self, steps: list[Step]) -> None:
         """Print the steps that were not printed before."""
+        console = self._narrator.console
         for step in steps[self._printed_steps :]:
-            self._narrator.markup(step_line(step), clip=True)
+            compact = console.is_terminal and console.width < WIDE_TERMINAL
+            self._narrator.markup(step_line(step, compact=compact), clip=True)
         self._printed_steps = max(self._printed_steps, len(steps))
 
-    def _print_question(self, progress: Progress) -> None:
-        question = (progress.waiting_for, progress.deadline)
-        if progress.waiting_for and question != self._printed_question:
+    def _print_advice(self, attempt: AttemptStatus) -> None:
+        """Print a report that has a command once, above the status line, which is wrapped and drawn again and again."""
+        for report in (attempt.failure, attempt.words):
+            commands = tuple(commands_in(report))
+            if commands and commands not in self._printed_advice:
+                self._printed_advice.add(commands)
+                print_text(self._narrator.console, report)
+
+    def update_replicas(self, running: Mapping[str, ReplicaProgress]) -> None:
+        """Show the step and any question of each running replacement of a whole node, given by workflow id."""
+        self._replicas = dict(running)
+        for workflow_id, (progress, attempt) in running.items():
+            about = f"{_user_cluster(workflow_id)}: "
+            self._close_question(workflow_id, progress, about)
+            seconds = self._seconds_in_step(progress)
+            if self._live is None and seconds is not None:
+                steps = self._replica_steps.setdefault(workflow_id, _LongStep(first_line_after=0.0))
+                for line in steps.lines(progress, attempt, seconds):
+                    self._narrator.markup(f"{about}{line}")
+            if self._live and attempt:
+                self._print_advice(attempt)
+            self._print_question(workflow_id, progress, about)
+
+    def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
+        """Say when a printed question is no longer open, so that nobody answers it again."""
+        asked = self._questions.pop(workflow_id, None)
+        if asked is None:
+            return
+        if (asked.waiting_for, asked.deadline) != (progress.waiting_for, progress.deadline):
+            self._narrator.say(f"{about}{NO_LONGER_WAITS.get(asked.waiting_for or '', 'no longer waits')}")
+            return
+        if "confirm_node_down" in set(asked.choices) - set(progress.choices):
+            self._narrator.say(f"{about}the node is confirmed to be off")
+        self._questions[workflow_id] = progress
+
+    def _print_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
+        if progress.waiting_for and workflow_id not in self._questions:
+            self._questions[workflow_id] = progress
             print_plan_to_approve(self._narrator.console, progress, verbose=self._verbose)
-            for line in question_lines(self._workflow_id, progress):
-                self._narrator.markup(line)
-        self._printed_question = question
+            print_question(self._narrator.console, workflow_id, progress, about=about)
 
     def _status_line(self) -> RenderableType:
-        progress, seconds = self._progress, self._seconds_in_step()
+        progress = self._progress
         if progress is None:
             return Text("")
-        line = Text.from_markup(f"[b]{_activity(progress)}[/b]")
-        if seconds is not None:
-            line.append(f"  {seconds:.1f} s")
-        line.append_text(Text.from_markup(attempt_note(self._attempt, self._now())))
-        self._spinner.update(text=line)
-        phases = phase_line(progress)
-        phases.no_wrap, phases.overflow = True, "ellipsis"
-        return Group(self._spinner, phases)
+        if not self._workflow_id.startswith(ID_PREFIX):
+            self._spinner.update(text=self._activity_line(progress, self._attempt))
+            return Group(self._spinner, _one_row(phase_line(progress)))
+        running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
+        is_planning = progress.phase is Phase.PREFLIGHT
+        state = _waiting(progress) or ("makes a plan for each replica" if is_planning else running)
+        self._spinner.update(text=Text(state, "bold"))
+        rows = (
+            _one_row(Text(f"  {_user_cluster(workflow_id)}: ").append_text(self._activity_line(*replica)))
+            for workflow_id, replica in self._replicas.items()
+        )
+        return Group(self._spinner, *rows)
 
-    def _seconds_in_step(self) -> float | None:
-        since = self._progress.current_since if self._progress and self._progress.current else None
+    def _activity_line(self, progress: Progress, attempt: AttemptStatus | None) -> Text:
+        line = Text.assemble((_activity(progress), "bold"))
+        if (seconds := self._seconds_in_step(progress)) is not None:
+            line.append(f"  {seconds:.1f} s")
+        return line.append_text(Text.from_markup(attempt_note(attempt, self._now(), with_commands=False)))
+
+    def _seconds_in_step(self, progress: Progress) -> float | None:
+        since = progress.current_since if progress.current else None
         return None if since is None else max(0.0, (self._now() - since).total_seconds())
 
 
 class _LongStep:
     """Limits the lines about the running step when output is not a terminal, so that not every heartbeat is printed."""
 
-    def __init__(self) -> None:
+    def __init__(self, first_line_after: float = LONG_STEP_SECONDS) -> None:
         self._step: object = None
-        self._next_line_at = LONG_STEP_SECONDS
+        self._first_line_after = self._next_line_at = first_line_after
         self._note: str | None = None
 
     def lines(self, progress: Progress, attempt: AttemptStatus | None, seconds: float) -> list[str]:
-        """One line if the step has run for `LONG_STEP_SECONDS` and its attempt or heartbeat has changed, else none."""
+        """One line if the step has run for long enough and its attempt or heartbeat has changed, else none."""
         step = (progress.current, progress.current_since, attempt and attempt.number)
         if step != self._step:
-            self._step, self._next_line_at, self._note = step, LONG_STEP_SECONDS, None
+            self._step, self._next_line_at, self._note = step, self._first_line_after, None
         note = attempt_note(attempt)
         if seconds < self._next_line_at or note == self._note:
             return []
@@ -192,27 +264,33 @@ class _LongStep:
         return [f"… {progress.current} ({seconds:.0f} s so far){note}"]
 
 
-def step_line(step: Step) -> str:
-    """A finished step as one line of markup."""
+def step_line(step: Step, *, compact: bool = False) -> str:
+    """A finished step as one line of markup; `compact` leaves more of a narrow terminal to the step's result."""
     seconds = (step.finished_at - step.started_at).total_seconds()
-    state = "[red]failed[/]" if step.error else "[green]done[/]  "
+    news = news_of_step(step)
+    state = "[red]failed[/]" if step.error and not news else "[green]done[/]  "
     attempts = f" in {step.attempts} attempts" if step.attempts > 1 else ""
-    # The full error is printed later, as the reason for the hold or for the outcome.
-    error = shorten(step.error, LONGEST_ERROR, placeholder=" …")
-    note = escape(error or step.note or step.summary)
-    return f"{state} {step.name:<32}{seconds:6.2f} s{attempts}  [dim]{note}[/]"
+    # The full error, and any command, is printed later: as the reason for the hold or for the outcome.
+    error = shorten(without_commands(step.error), LONGEST_ERROR, placeholder=" …")
+    note = _literal(news or error or without_commands(step.note) or step.summary)
+    name = step.name if compact else f"{step.name:<32}{seconds:6.2f} s"
+    return f"{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
 
 
-def attempt_note(attempt: AttemptStatus | None, now: datetime | None = None) -> str:
+def _literal(text: str) -> str:
+    return escape(printable(" ".join(text.splitlines())))
+
+
+def attempt_note(
+    attempt: AttemptStatus | None, now: datetime | None = None, *, with_commands: bool = True
+) -> str:
     """The number of a repeated attempt with the last error, and the last heartbeat, as markup."""
     if attempt is None:
         return ""
-    error = (
-        f"  [yellow]attempt {attempt.number}, last error: {escape(attempt.failure)}[/]"
-        if attempt.failure
-        else ""
-    )
-    heartbeat = f"  {escape(attempt.words)}" if attempt.words else ""
+    shown = as_typed if with_commands else without_commands
+    failure, words = _literal(shown(attempt.failure)), _literal(shown(attempt.words))
+    error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
+    heartbeat = f"  {words}" if words else ""
     silence = (now - attempt.heard_at).total_seconds() if now and attempt.heard_at else 0.0
     overdue = (
         f" [yellow](last heartbeat {silence:.0f} s ago)[/]" if silence > OVERDUE_HEARTBEAT_SECONDS else ""
@@ -220,16 +298,15 @@ def attempt_note(attempt: AttemptStatus | None, now: datetime | None = None) -> 
     return f"{error}{heartbeat}{overdue}"
 
 
-def question_lines(workflow_id: str, progress: Progress) -> list[str]:
-    """The decision that the run waits for, and the command for each choice, as lines of markup."""
+def print_question(console: Console, workflow_id: str, progress: Progress, *, about: str = "") -> None:
+    """Print the decision that the run waits for, and the command for each choice."""
     if not progress.waiting_for:
-        return []
+        return
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
-    first, *others = map(escape, progress.reason.splitlines() or [""])
-    lines = [f"[b yellow]{_waiting(progress)}{until}[/]{first and f': {first}'}", *others]
+    print_labelled(console, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"), progress.reason)
     for choice in (each for each in progress.choices if each in ANSWERS):
-        lines.append(f"  [b]{escape(command(choice, workflow_id))}[/]  [dim]{ANSWERS[choice].meaning}[/]")
-    return lines
+        print_prose(console, f"{ANSWERS[choice].meaning}:")
+        print_line(console, f"  {command(choice, workflow_id)}", "bold")
 
 
 def phase_line(progress: Progress) -> Text:
@@ -244,6 +321,15 @@ def phase_line(progress: Progress) -> Text:
             phase.value, style="green" if number < present else "bold" if number == present else "dim"
         )
     return line
+
+
+def _one_row(line: Text) -> Text:
+    line.no_wrap, line.overflow = True, "ellipsis"
+    return line
+
+
+def _user_cluster(workflow_id: str) -> str:
+    return workflow_id.rpartition(".")[2]
 
 
 def _activity(progress: Progress) -> str:

@@ -6,20 +6,26 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from rich.console import Console
-from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
 from replace_etcd.cli.render.json_output import TERMINATED, print_json
-from replace_etcd.cli.render.plan import print_advice, print_plan, print_plan_to_approve
-from replace_etcd.cli.render.progress import attempt_note, question_lines, step_line
-from replace_etcd.models.advice_text import printable
-from replace_etcd.models.failed_replicas import FailedReplica
+from replace_etcd.cli.render.plan import (
+    print_changes,
+    print_findings_of_replicas,
+    print_plan,
+    print_plan_to_approve,
+)
+from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
+from replace_etcd.cli.render.text import new_console, print_labelled, print_line, print_prose, print_text
+from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.janitor import Restored
-from replace_etcd.models.plan import NOTHING_TO_REPLACE
+from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
+from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
 from replace_etcd.models.result import Outcome, Progress, Step, one_line
 from replace_etcd.temporal.answer_commands import user_cluster_of
+from replace_etcd.temporal.details import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending, Handle
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
 
@@ -31,9 +37,9 @@ def print_list(console: Console, runs: Sequence[WorkflowExecution], *, filtered:
     """Print the table of `list`, or a hint if there are no replacements."""
     if not runs:
         if filtered:
-            console.print("no replacement matches; list all with: replace-etcd list", markup=False)
+            print_line(console, "no replacement matches; list all with: replace-etcd list")
         else:
-            console.print("Temporal has no replacement yet; begin with: replace-etcd plan", markup=False)
+            print_line(console, "Temporal has no replacement yet; begin with: replace-etcd plan")
         return
     started = f"STARTED ({datetime.now().astimezone():%Z})"
     table = Table("WORKFLOW", "REPLICA", "INCIDENT", started, "STATE", box=None, pad_edge=False)
@@ -84,8 +90,7 @@ def print_progress(
         seconds = (datetime.now(UTC) - since).total_seconds()
         console.print(f"now: {progress.current} for {seconds:.1f} s{attempt_note(attempt)}", soft_wrap=True)
     print_plan_to_approve(console, progress, verbose=verbose)
-    for line in question_lines(workflow_id, progress):
-        console.print(line, soft_wrap=True)
+    print_question(console, workflow_id, progress)
 
 
 def print_steps(console: Console, steps: Sequence[Step]) -> None:
@@ -98,24 +103,27 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     """Print the plan of a planned or refused run, then the outcome, its reason, and the changes left in place."""
     if ending.outcome is None:
         return
-    result = ending.result
-    if result and result.plan and ending.outcome in (Outcome.PLANNED, Outcome.REFUSED):
-        print_plan(console, result.plan, verbose=verbose)
-    if result and result.plan and ending.outcome is Outcome.REFUSED and result.plan.is_needless:
-        console.print(f"[b green]{NOTHING_TO_REPLACE}[/]")
-        return
-    colour = "green" if ending.outcome in (Outcome.REPLACED, Outcome.PLANNED) else "red"
-    reason = f": {escape(printable(one_line(ending.reason)))}" if ending.reason else ""
-    console.print(f"[b {colour}]{ending.outcome.value}[/]{reason}", soft_wrap=True)
+    result, reason = ending.result, one_line(ending.reason)
+    plan = result.plan if result and ending.outcome in (Outcome.PLANNED, Outcome.REFUSED) else None
+    if plan and (plan.refusals or ending.outcome is Outcome.PLANNED):
+        print_plan(console, plan, verbose=verbose)
+        if needs_no_replacement(plan) or not reason:
+            return
+        reason = reason.removeprefix(f"{one_line(refusal(plan))}; ")  # the plan has shown the refusals
+    if result and (news := news_of_result(result)):
+        print_text(console, news, "bold green")
+    else:
+        colour = "green" if ending.outcome in (Outcome.REPLACED, Outcome.PLANNED) else "red"
+        # The changes that are left follow below, each with its commands.
+        reason = reason.removesuffix(f" {'; '.join(result.left)}") if result and result.left else reason
+        print_labelled(console, Text(ending.outcome.value, f"bold {colour}"), reason)
     if result is None:
         return
     if result.old_member_id and result.new_member_id:
-        console.print(
-            f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}",
-            markup=False,
-        )
+        replaced = f"member {result.old_member_id} was replaced by {result.new_member_id}"
+        print_line(console, f"{result.replica}: {replaced}")
     for left in result.left:
-        print_advice(console, f"left on purpose: {left}")
+        print_text(console, f"left on purpose: {left}")
 
 
 def print_started(run: Handle, *, as_json: bool) -> None:
@@ -123,9 +131,9 @@ def print_started(run: Handle, *, as_json: bool) -> None:
     if as_json:
         print_json({"workflow_id": run.id, "run_id": run.run_id})
         return
-    console = Console(soft_wrap=True, highlight=False)
+    console = new_console()
     console.print(f"started {run.id} (run {run.run_id})", markup=False)
-    console.print(f"follow it with: replace-etcd watch {user_cluster_of(run.id)}", markup=False)
+    print_text(console, f"follow it with: replace-etcd watch {user_cluster_of(run.id)}")
 
 
 def print_fleet_started(workflow_id: str, *, as_json: bool) -> None:
@@ -133,26 +141,25 @@ def print_fleet_started(workflow_id: str, *, as_json: bool) -> None:
     if as_json:
         print_json({"workflow_id": workflow_id})
         return
-    console = Console(soft_wrap=True, highlight=False)
+    console = new_console()
     console.print(f"started {workflow_id}; it waits for approval once the plans are made", markup=False)
-    console.print(f"follow it with: replace-etcd watch {workflow_id}", markup=False)
+    print_text(console, f"follow it with: replace-etcd watch {workflow_id}")
 
 
 def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> None:
-    """Print a row for each failed replica that a run of `--all-failed` or `--node` has found."""
-    table = Table("USER CLUSTER", "REPLICA", "NODE", "STATE", "REASON", box=None, pad_edge=False)
+    """Print the plan of `--all-failed` or `--node`: what will be done to each replica, its warnings and refusals."""
     for each in replicas:
-        state = each.state.replace("_", " ")
-        table.add_row(*map(Text, (each.user_cluster, each.replica, each.node, state, each.reason)))
-    if not console.is_terminal:
-        console.width = NOT_WRAPPED * 2
-    console.print(table)
+        if each.stage is Stage.RECOVERED:
+            news = f"{each.user_cluster}: {news_of_step(each.as_step())}"
+            print_prose(console, news, label=Text("ok    ", "green"))
+    print_changes(console, changes_of_replicas(replicas))
+    print_findings_of_replicas(console, findings_of_replicas(replicas))
 
 
 def print_taken_over(record: Restored) -> None:
     """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
-    console = Console(soft_wrap=True, highlight=False)
-    console.print(record.reason, markup=False)
+    console = new_console()
+    print_text(console, record.reason)
     for name, items in (("restored", record.restored), ("left", record.left)):
         if items:
-            console.print(f"{name}: {', '.join(items)}", markup=False)
+            print_text(console, f"{name}: {('; ' if name == 'left' else ', ').join(items)}")

@@ -7,7 +7,8 @@ import pytest
 from markdown_it import MarkdownIt
 from rich.console import Console
 
-from replace_etcd.cli.render.plan import print_advice, print_plan, print_plan_to_approve
+from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
+from replace_etcd.cli.render.text import print_text
 from replace_etcd.models.advice_text import lines_of, way_out_of
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.phase import Phase
@@ -66,8 +67,11 @@ def test_joining_the_lines_of_a_remedy_gives_the_original_text():
 def test_a_plan_leads_with_the_diagnosis_and_wraps_no_command(show, shown, terminal):
     lines = printed(show, shown, terminal=terminal)
     assert lines[0].startswith("kube-etcd-1 crashes (`walpb: crc mismatch`)")
-    assert lines[2:5] == ["| \\x1b[2J[red]panic[/red]", *(f"| {line}" for line in LOG[1:])]
-    assert lines[-4:] == ["script: change etcd's script:", *COMMANDS, "then start again"]
+    assert [line for line in lines if line.startswith("|")] == [
+        "| \\x1b[2J[red]panic[/red]",
+        *(f"| {line}" for line in LOG[1:]),
+    ]
+    assert lines[-4:] == ["change etcd's script:", *COMMANDS, "then start again"]
     assert "\x1b" not in "".join(lines)
 
 
@@ -80,16 +84,16 @@ def test_plan_without_a_diagnosis_leads_with_the_evidence_of_its_first_refusal(t
         CHECK,
     ]
     lines = printed(print_plan, Plan(checks=checks, actions=[], made_at=NOW), terminal=terminal)
-    assert lines[:2] == [evidence, ""]
+    assert " ".join(lines[:2]) == evidence
 
 
 def test_plan_without_a_diagnosis_or_a_refusal_leads_with_its_checks():
     plan = Plan(checks=[Check.of("image", Verdict.WARN, "the image has no shell")], actions=[], made_at=NOW)
-    assert printed(print_plan, plan)[0].split()[:2] == ["warn", "image"]
+    assert printed(print_plan, plan)[0].split()[:2] == ["warn", "image:"]
 
 
 def test_advice_has_each_command_on_its_own_line():
-    assert printed(print_advice, str(WAY_OUT))[1:3] == COMMANDS
+    assert printed(print_text, str(WAY_OUT))[1:3] == COMMANDS
 
 
 def test_the_page_leads_with_the_diagnosis_and_renders_no_log_as_markup():

@@ -126,7 +126,7 @@ def test_plan_is_printed_for_the_approver() -> None:
     question = {"waiting_for": "approval", "choices": ["approve"]}
     printed = Screen().show(running, running.model_copy(update=question))
     assert "quorum" not in printed
-    assert printed.count("warn    snapshot  none is kept (name a directory)") == 1
+    assert printed.count("warn  snapshot: none is kept (name a directory)") == 1
     assert printed.count("1. remove member b1") == 1
     assert printed.index("remove member") < printed.index("replace-etcd approve")
 
@@ -151,7 +151,7 @@ def test_reason_of_a_hold_is_printed_once_with_its_line_breaks() -> None:
     holds = Progress(phase=Phase.HELD, waiting_for="resolve", steps=[failed], reason=reason)
     printed = Screen().show(holds)
     assert printed.count("forbidden tonight") == 1
-    assert [line.partition(" s  ")[2] for line in printed.splitlines()][-2:] == reason.splitlines()[1:]
+    assert printed.splitlines()[-2:] == reason.splitlines()[1:]
 
 
 def test_unknown_choice_from_a_newer_worker_is_ignored() -> None:

@@ -25,6 +25,7 @@ from replace_etcd.cli.exits import CliError, Exit, exit_code
 from replace_etcd.cli.follow import follow
 from replace_etcd.cli.options import DrainModeName, FaultName, LabChoice, PdbModeName
 from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 
@@ -50,7 +51,7 @@ async def run_demo(options: DemoOptions) -> int:
     """Run the demo; the exit code is 0 only if every check of the result passes."""
     lab, task_queue = lab_options(options.lab), connection.task_queue()
     replica = _replica(options, lab)
-    narrator = Narrator(Console(highlight=False))
+    narrator = Narrator(new_console())
     narrator.say(f"starting Temporal and a lab ({lab.kubernetes} control plane)")
     async with lab_errors():
         for line in fallbacks(control_plane=options.default_control_plane):

@@ -1,0 +1,102 @@
+"""What a plan will do and to which objects, in a few lines that fit on one screen. No I/O.
+
+`Plan.actions` lists every step. The overview is derived from the plan, and is not stored.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from replace_etcd.models.failed_replicas import FailedReplica, Stage
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import TAKE_SNAPSHOT, Check, Plan, Verdict
+from replace_etcd.models.target import ReplacementTarget
+
+MOST_NAMES = 4
+
+
+def changes_of(plan: Plan) -> list[str]:
+    """Return the changes of a plan, each a clause that follows "will"; none if the plan is refused."""
+    target = plan.target
+    if target is None:
+        return []
+    begins_at = plan.resume.step if plan.resume else Phase.PROTECTING
+    snapshot = "take a snapshot, then " if TAKE_SNAPSHOT in plan.actions else ""
+    removal = [] if target.is_removed else [f"{snapshot}remove member {target.member_id} (no way back)"]
+    add = f"add {target.replica} as a new member"
+    if target.volume_to_leave:
+        changes = [
+            f"delete pod {target.replica} by force, once {target.node} is confirmed to be off",
+            *removal,
+            _leaving_volume(target.claim, target.volume_to_leave),
+            f"{add} on another node, with a new volume",
+        ]
+    elif begins_at in (Phase.PROTECTING, Phase.CLEANING):
+        eviction = [_eviction(plan, target)]
+        first = [*eviction, *removal] if target.data_volume.follows_replica else [*removal, *eviction]
+        changes = [*first, f"{_emptying(target)}, then add a new member"]
+    elif begins_at is Phase.RESTORING and plan.resume and plan.resume.new_member_id:
+        changes = [f"verify {target.replica}, which is a voter already"]
+    else:
+        changes = [add]
+    return [*changes, f"change, then restore: {', '.join(_edited(target))}"]
+
+
+def _leaving_volume(claim: str, volume: str) -> str:
+    return f"delete claim {claim}, and keep its PersistentVolume {volume}"
+
+
+def _eviction(plan: Plan, target: ReplacementTarget) -> str:
+    verb = "evict" if target.edit_policy.evicts_pod and target.data_volume.follows_replica else "delete"
+    own = f"{verb} pod {target.user_cluster}/{target.replica}"
+    others = [
+        f"{pod.namespace}/{pod.name}".removeprefix(f"{target.user_cluster}/")
+        for pod in plan.drained
+        if pod.evict and (pod.namespace, pod.name) != (target.user_cluster, target.replica)
+    ]
+    return f"{own}, and drain {target.node}: {_some_of(others)}" if others else own
+
+
+def _emptying(target: ReplacementTarget) -> str:
+    volume = target.data_volume
+    if not volume.outlives_pod:
+        return f"discard {volume}"
+    where = f"claim {volume}" if volume.follows_replica else str(volume)
+    return f"wipe etcd's data on {where}"
+
+
+def _edited(target: ReplacementTarget) -> list[str]:
+    edited = [] if target.node_is_deleted else [f"node {target.node} (cordon)"]
+    if target.edit_policy.allows_edits:
+        budget = f"PodDisruptionBudget {target.pdb}{'' if target.pdb_uid else ' (temporary)'}"
+        edited = [f"StatefulSet {target.replica.rpartition('-')[0]}", budget, *edited]
+    if target.service_to_widen:
+        edited.append(f"Service {target.service_to_widen}")
+    return edited or ["nothing else"]
+
+
+def changes_of_replicas(replicas: Sequence[FailedReplica]) -> list[str]:
+    """Return one clause for each planned replica of a node or of the admin cluster."""
+    return [
+        f"replace {each.user_cluster}/{each.replica} on {each.node}"
+        + (f": {_leaving_volume(each.claim_to_delete, each.volume_to_keep)}" if each.volume_to_keep else "")
+        for each in replicas
+        if each.stage is Stage.PLANNED
+    ]
+
+
+def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
+    """Return the warnings and refusals of the replicas' plans; user clusters with the same text share one check."""
+    found: dict[tuple[Verdict, str], list[str]] = defaultdict(list)
+    for each in replicas:
+        if each.stage is Stage.ENDED:
+            found[Verdict.REFUSE, each.reason].append(each.user_cluster)
+        elif each.stage is Stage.ALREADY_RUNNING:
+            found[Verdict.WARN, "left alone, because its replacement is running"].append(each.user_cluster)
+        elif each.stage is Stage.PLANNED and each.reason:
+            found[Verdict.WARN, each.reason].append(each.user_cluster)
+    return [Check.of(", ".join(names), verdict, text) for (verdict, text), names in found.items()]
+
+
+def _some_of(names: Sequence[str]) -> str:
+    more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
+    return f"{', '.join(names[:MOST_NAMES])}{more}"
