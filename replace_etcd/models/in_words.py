@@ -1,5 +1,6 @@
 """Formats a part of a Kubernetes object for a message, in place of Python's notation of a dictionary."""
 
+import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -14,4 +15,12 @@ def _fields(fields: Mapping[str, Any], prefix: str) -> Iterator[str]:
         if isinstance(value, Mapping):
             yield from _fields(value, f"{prefix}{key}.")
         else:
-            yield f"{prefix}{key}: {value}"
+            yield f"{prefix}{key}: {_value(value)}"
+
+
+def _value(value: object) -> str:
+    if isinstance(value, Mapping):
+        return in_words(value)
+    if isinstance(value, list):
+        return "; ".join(map(_value, value))
+    return value if isinstance(value, str) else json.dumps(value)

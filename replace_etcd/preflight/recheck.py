@@ -92,7 +92,8 @@ def _changes_of_members(members: list[Member], target: ReplacementTarget) -> lis
     listed = {member.id for member in members if member.id != target.member_id}
     wrong = []
     if listed != planned:
-        wrong.append(f"the members other than {target.member_id} are {sorted(listed)}, not {sorted(planned)}")
+        found, expected = (", ".join(sorted(ids)) or "none" for ids in (listed, planned))
+        wrong.append(f"the members other than {target.member_id} are {found}, not {expected}")
     wrong += [
         f"member {member.id} is a learner"
         for member in members

@@ -54,6 +54,39 @@ async def test_each_replica_is_reported_when_it_has_ended(
     assert answer.out.endswith("replaced: 1 replaced\n")
 
 
+async def test_watch_shows_claims_and_volumes_then_the_step_of_each_replica(
+    client: Client, terminal: Terminal, script: Script, user_cluster: str, node: str
+) -> None:
+    has_failed(script, user_cluster)
+    target = TARGET.model_copy(update={"node": node, "volume_to_leave": "pv-1"})
+    script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
+    script.block("claim_replacement_record")
+    run = client.get_workflow_handle(f"replace-failed-etcd.node.{node}")
+    async with replacing(client, script, script.queue):
+        process = await terminal.begin("start", "--node", node, "--new-volume", "--watch", COLUMNS="200")
+        try:
+            question = await read_until(process, "replace-etcd decline")
+            status = await terminal("status", run.id, "--json")
+            await run.execute_update("approve", {"approver": "ann"})
+            running = await read_until(process, f"{user_cluster}: … claim_replacement_record")
+        finally:
+            process.terminate()
+            await terminal.end(process)
+            await run.terminate()
+            script.fail("claim_replacement_record", "LockLost")
+            script.release("claim_replacement_record")
+    assert "delete claim data-kube-etcd-1, and keep its PersistentVolume pv-1" in question
+    assert f"--new-volume deletes the claims {user_cluster}/data-kube-etcd-1" in status.json["reason"]
+    assert "overview" not in status.json
+    assert "no longer waits for approval" in running
+
+
+async def read_until(process: asyncio.subprocess.Process, words: str) -> str:
+    assert process.stdout is not None
+    async with asyncio.timeout(WITHIN):
+        return (await process.stdout.readuntil(words.encode())).decode()
+
+
 async def test_a_plan_lists_every_failed_replica(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:

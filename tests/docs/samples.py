@@ -27,7 +27,7 @@ COMMANDS = {
     "discover": None,
     "doctor --user-cluster user-cluster-1": None,
     "survey": None,
-    "plan --user-cluster user-cluster-1": (8, 36),
+    "plan --user-cluster user-cluster-1": None,
     "start --user-cluster user-cluster-1 --incident INC-77 --watch": None,
     "status user-cluster-1": (3, 4),
     "list": None,
@@ -95,6 +95,8 @@ async def _wait_for_failure(lab):
 
 
 async def _run(command, environment):
+    if command.startswith("plan"):
+        environment = environment | {"COLUMNS": "80"}
     process = await asyncio.create_subprocess_exec(
         Path(sys.executable).with_name("replace-etcd"),
         *shlex.split(command),

@@ -30,6 +30,9 @@ async def test_the_samples_match_the_output_of_the_commands(tmp_path):
     assert samples.keys() == COMMANDS.keys()
     assert all(samples.values())
     outputs = await capture(tmp_path)
+    plan = outputs["plan --user-cluster user-cluster-1"].splitlines()
+    assert (len(plan) < 24, max(map(len, plan)) <= 80) == (True, True), "a plan is one screen"
+    assert not re.findall(r".*(?:[\[{]'|\bNone\b).*", "".join(outputs.values())), "the notation of Python"
     outdated = {
         command: lines for command in samples if (lines := outdated_lines(samples[command], outputs[command]))
     }

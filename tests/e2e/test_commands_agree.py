@@ -21,8 +21,10 @@ FOREIGN = re.compile(
 async def outputs(product: ProductHarness) -> dict[str, tuple[int | None, str]]:
     await until(lambda: has_worker(product.client, "replace-etcd"))
     found = {}
-    for command in ("discover", "survey", "doctor", "plan"):
-        code, output, errors = await product.run_cli(command, "--user-cluster", NAMESPACE, COLUMNS="1000")
+    for command in ("discover", "survey", "doctor", "plan --verbose"):
+        code, output, errors = await product.run_cli(
+            *command.split(), "--user-cluster", NAMESPACE, COLUMNS="1000"
+        )
         assert FOREIGN.findall(output + errors) == []
         found[command] = code, output + errors
     return found

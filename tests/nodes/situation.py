@@ -84,7 +84,7 @@ async def play(product, situation):
     folder = Path(os.environ[EVIDENCE], situation.name) if EVIDENCE in os.environ else None
     if folder:
         await save_evidence(product, folder, situation.user_cluster)
-    code, plan = await cli(product, "plan", "--user-cluster", situation.user_cluster)
+    code, plan = await cli(product, "plan", "--user-cluster", situation.user_cluster, "--verbose")
     if folder:
         (folder / "plan.txt").write_text(plan)
     if code != Exit.OK:

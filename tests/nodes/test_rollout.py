@@ -152,7 +152,7 @@ async def test_the_printed_commands_bring_the_member_back_with_its_data(product,
     before = await product.lab.evidence()
     code, plan = await cli(product, "plan", "--user-cluster", NAMESPACE)
     assert (code, advice in plan, "restore" in plan) == (Exit.REFUSED, True, False), plan
-    commands = [line.strip() for line in plan.splitlines() if line.startswith("  kubectl ")]
+    commands = [line.strip() for line in plan.splitlines() if line.lstrip().startswith("kubectl ")]
     await paste(
         [each for each in commands if " logs " not in each], product.lab.kubeconfig, product.directory
     )
