@@ -163,11 +163,13 @@ async def test_member_is_replaced_in_a_release_that_gives_only_root_its_status(t
     ):
         await product.destroy("kamaji-etcd-1", "corrupt-wal")
         for command, words in (
-            ("plan", "--require-approval"),
+            ("plan --verbose", "--require-approval"),
             ("doctor", "denies its status"),
             ("survey", "damaged"),
         ):
-            _, output, errors = await product.run_cli(command, "--user-cluster", NAMESPACE, COLUMNS="2000")
+            _, output, errors = await product.run_cli(
+                *command.split(), "--user-cluster", NAMESPACE, COLUMNS="2000"
+            )
             said = " ".join((output + errors).split())
             assert words in said, said
             assert not re.search("restore(?!-interrupted)|quorum is lost|locked", said), said

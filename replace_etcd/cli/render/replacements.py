@@ -122,6 +122,11 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if result.old_member_id and result.new_member_id:
         replaced = f"member {result.old_member_id} was replaced by {result.new_member_id}"
         print_line(console, f"{result.replica}: {replaced}")
+    if result.snapshot:
+        print_line(
+            console,
+            f"the snapshot from before the removal is {result.snapshot.path} on {result.snapshot.host}",
+        )
     for left in result.left:
         print_text(console, f"left on purpose: {left}")
 

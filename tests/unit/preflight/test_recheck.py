@@ -143,7 +143,7 @@ PERMANENT_CHANGES = [
     (restarted, "survivor kube-etcd-2 was restarted"),
     (survivor_terminating, "survivor kube-etcd-2 is being deleted"),
     (other_pod_on_claim, "pod debug uses data-kube-etcd-1"),
-    (member_added, r"the members other than b are \['a'\]"),
+    (member_added, r"the members other than b are a, "),
     (learner, "member c is a learner"),
     (other_member, "survivor kube-etcd-2 is member b, not c"),
     (swapped_members, "survivor kube-etcd-0 is member c, not a"),
