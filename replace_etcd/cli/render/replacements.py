@@ -109,7 +109,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         print_plan(console, plan, verbose=verbose)
         if needs_no_replacement(plan) or not reason:
             return
-        reason = reason.removeprefix(f"{one_line(refusal(plan))}; ")  # the plan has shown the refusals
+        reason = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ")  # shown above
     if result and (news := news_of_result(result)):
         print_text(console, news, "bold green")
     else:
