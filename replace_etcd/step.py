@@ -1,6 +1,9 @@
 """`@step` declares an activity together with its timeouts, its summary and its compensations.
 
 Every step sends heartbeats, and reports its errors under the type names that the retry policies use.
+
+Temporal's SDK is imported only where a step is declared or runs: `diagnose` shares code with the steps, and must start
+quickly.
 """
 
 import asyncio
@@ -14,7 +17,6 @@ from datetime import UTC, datetime
 from typing import Any, ParamSpec, TypeVar
 
 from pydantic import BaseModel
-from temporalio import activity
 
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.steps import StepResult
@@ -77,6 +79,7 @@ def step(
     undo: tuple[str, ...] = (),
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
     """Declare a method as an activity that heartbeats, and whose result carries its times and attempts."""
+    from temporalio import activity  # noqa: PLC0415
 
     def declare(function: Callable[P, Awaitable[R]]) -> Callable[P, Awaitable[R]]:
         @functools.wraps(function)
@@ -125,6 +128,8 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
 @asynccontextmanager
 async def _heartbeats(name: str) -> AsyncIterator[None]:
     """Send heartbeats in the background; Temporal's responses report a cancellation, or the end of the workflow."""
+    from temporalio import activity  # noqa: PLC0415
+
     progress = [name]
     token = _progress.set(progress)
 
@@ -149,5 +154,7 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
 
 def report_progress(text: str) -> None:
     """Report the progress of the current step as a heartbeat, which `watch` and the Web UI show."""
+    from temporalio import activity  # noqa: PLC0415
+
     _progress.get()[:] = [text]
     activity.heartbeat(text)

@@ -18,7 +18,7 @@ from aiohttp.test_utils import RawTestServer
 from kubernetes.aio.config import incluster_config
 
 from replace_etcd.errors import NotStarted, OutcomeUnknown, Unauthenticated, Unreachable
-from replace_etcd.kubernetes.client import admin_access, credentials
+from replace_etcd.kubernetes.client import credentials
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.kubeconfig import read_kubeconfig
 
@@ -145,7 +145,6 @@ async def test_the_token_of_the_pod_is_read_again(server: Server, monkeypatch: p
     token = server.directory / "token"
     monkeypatch.setattr(incluster_config, "SERVICE_TOKEN_FILENAME", str(token))
     monkeypatch.setattr(incluster_config, "SERVICE_CERT_FILENAME", str(server.directory / "ca.crt"))
-    monkeypatch.setattr(admin_access, "SERVICE_TOKEN_FILENAME", str(token))
     token.write_text("one")
 
     def renewed() -> None:

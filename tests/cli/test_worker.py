@@ -64,7 +64,7 @@ async def test_missing_admin_cluster_is_reported(tmp_path: Path, server: Tempora
     missing, unreachable = tmp_path / "missing", tmp_path / "unreachable"
     unreachable.write_text(UNREACHABLE)
     for named, said in (
-        ({}, "set KUBECONFIG"),
+        ({"HOME": str(tmp_path)}, "set KUBECONFIG"),
         ({"KUBECONFIG": str(missing)}, str(missing)),
         ({"KUBECONFIG": str(unreachable)}, "no answer"),
     ):

@@ -1,14 +1,9 @@
 """Builds the connection to the admin cluster, from a kubeconfig or from the service account of the worker's pod."""
 
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
-from kubernetes.aio import config as kubernetes_config
-from kubernetes.aio.client import Configuration
-from kubernetes.aio.config import ConfigException
-from kubernetes.aio.config.incluster_config import SERVICE_TOKEN_FILENAME
-
+from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.identity import service_account, user_of, without_credentials
@@ -29,17 +24,21 @@ def from_kubeconfig(paths: str, context: str | None) -> Connection:
 
 def from_pod() -> Connection:
     """Return the connection that uses the service account of the worker's pod."""
-    configuration = Configuration()
+    from kubernetes.aio import client, config  # noqa: PLC0415 - slow to import, and only a pod needs it
+
+    configuration = client.Configuration()
     try:
-        kubernetes_config.load_incluster_config(client_configuration=configuration)
-    except ConfigException as error:
+        config.load_incluster_config(client_configuration=configuration)
+    except config.ConfigException as error:
         raise ConfigException(
-            f"no admin cluster is configured: set KUBECONFIG, or run the worker in a pod ({error})"
+            "no admin cluster is configured: set KUBECONFIG, create ~/.kube/config, or run in a pod"
+            f" ({error})"
         ) from error
-    return Connection(configuration, Credentials(service_account(Path(SERVICE_TOKEN_FILENAME))))
+    token = Path(config.incluster_config.SERVICE_TOKEN_FILENAME)
+    return Connection(configuration, Credentials(service_account(token)))
 
 
-def _configuration(cluster: Entry) -> Any:
+def _configuration(cluster: Entry) -> Configuration:
     configuration = Configuration()
     configuration.host = _server(cluster)
     configuration.ca_cert_data = cluster.pem("certificate-authority") or None

@@ -1,14 +1,12 @@
 """The implementation of `AdminCluster` over HTTP: each method is one request, a watch, or a command in a pod."""
 
 import asyncio
+import os
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import datetime
 from urllib.parse import urlencode
-
-from kubernetes.aio.client import Configuration
-from kubernetes.aio.config import ConfigException
 
 from replace_etcd.cluster import (
     FIELD_MANAGER,
@@ -24,8 +22,10 @@ from replace_etcd.cluster import (
 from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
 from replace_etcd.kubernetes.client.api_server import ApiServer
+from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
+from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.client.responses import (
     command_result,
     is_undecided,
@@ -311,10 +311,11 @@ def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:
 async def connect(
     kubeconfig: str | None, context: str | None, limit: TokenBucket | None = None
 ) -> KubernetesCluster:
-    """Connect with a kubeconfig and context or, without a kubeconfig, with the pod's service account.
+    """Connect with `kubeconfig`; without it, with the pod's service account, or outside a pod with `~/.kube/config`.
 
     Raises `ConfigException` with a one-sentence explanation if the configuration or the credentials are unusable.
     """
-    connection = from_kubeconfig(kubeconfig, context) if kubeconfig else from_pod()
+    paths = kubeconfig or (None if os.environ.get("KUBERNETES_SERVICE_HOST") else default_kubeconfig())
+    connection = from_kubeconfig(paths, context) if paths else from_pod()
     await connection.prepare()
     return KubernetesCluster(connection, limit)

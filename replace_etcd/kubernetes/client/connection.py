@@ -12,9 +12,9 @@ from http import HTTPStatus
 from typing import Any
 
 import aiohttp
-from kubernetes.aio.config import ConfigException
 
 from replace_etcd.errors import Unauthenticated
+from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration
 from replace_etcd.kubernetes.client.connection_errors import explain_connection_errors
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.proxies import proxy_for
@@ -30,8 +30,7 @@ WATCH_BUFFER = 2**21  # an event of a watch is one line, and longer than aiohttp
 class Connection:
     """Sends the requests of `ApiServer` and `WebSockets`, with TLS, proxy and credentials."""
 
-    def __init__(self, configuration: Any, credentials: Credentials) -> None:
-        """`configuration` is the official client's `Configuration`, which has no types."""
+    def __init__(self, configuration: Configuration, credentials: Credentials) -> None:
         self._configuration = configuration
         self._credentials = credentials
         self._server = str(configuration.host).rstrip("/")
@@ -163,7 +162,7 @@ def _as_unauthenticated() -> Iterator[None]:
         raise Unauthenticated(401, "Unauthorized", str(error)) from error
 
 
-def _tls_context(configuration: Any, certificate: str) -> ssl.SSLContext:
+def _tls_context(configuration: Configuration, certificate: str) -> ssl.SSLContext:
     """Return a TLS context that verifies the server like kubectl, and presents the worker's client certificate."""
     try:
         if configuration.verify_ssl:

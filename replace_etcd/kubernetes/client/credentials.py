@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 import structlog
-from kubernetes.aio.config import ConfigException
 
+from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.runtime.certificates import parse_certificates, time_left
 
 RENEW_AFTER = 0.8  # fraction of the credential's remaining lifetime

@@ -13,8 +13,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from kubernetes.aio.config import ConfigException
-
+from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, bearer
 from replace_etcd.kubernetes.client.kubeconfig import Entry
 

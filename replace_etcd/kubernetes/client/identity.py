@@ -12,8 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from kubernetes.aio.config import ConfigException
-
+from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, Headers, Source, basic, bearer
 from replace_etcd.kubernetes.client.exec_plugin import PluginFailed, credential_from_plugin, run_plugin
 from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig

@@ -15,8 +15,12 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from kubernetes.aio.config import ConfigException
 
+from replace_etcd.kubernetes.client.configuration import ConfigException
+from replace_etcd.models.near import did_you_mean
+from replace_etcd.runtime.text_file import read_text
+
+CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
 
 
@@ -77,12 +81,10 @@ class Kubeconfig:
         name = wanted or self.current
         files, known = ", ".join(map(str, self.files)), ", ".join(self.contexts) or "none"
         if not name:
-            raise ConfigException(
-                f"{files} has no current context: set REPLACE_ETCD_CONTEXT to one of these: {known}"
-            )
+            raise ConfigException(f"{files} has no current context: {CHOOSE}: {known}")
         if name not in self.contexts:
             raise ConfigException(
-                f"{files} has no context {name}: set REPLACE_ETCD_CONTEXT to one of these: {known}"
+                f"{files} has no context {name}: {CHOOSE}: {known}{did_you_mean(name, self.contexts)}"
             )
         return self.contexts[name]
 
@@ -94,6 +96,12 @@ class Kubeconfig:
                 f"context {context.name} in {context.file} names the cluster {name!r}, which no file of KUBECONFIG has"
             )
         return self.clusters[name]
+
+
+def default_kubeconfig() -> str | None:
+    """Return the file that kubectl reads if `KUBECONFIG` is not set; None if that file does not exist."""
+    file = os.path.expanduser("~/.kube/config")
+    return file if os.path.exists(file) else None
 
 
 def read_kubeconfig(paths: str) -> Kubeconfig:
@@ -110,9 +118,9 @@ def read_kubeconfig(paths: str) -> Kubeconfig:
 
 def _read(file: Path) -> str:
     try:
-        return file.read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        raise ConfigException(f"the kubeconfig {file} cannot be read: {error}") from error
+        return read_text(file)
+    except OSError as error:
+        raise ConfigException(f"the kubeconfig {file} cannot be read: {error.strerror}") from error
 
 
 @lru_cache(maxsize=16)  # the worker rereads the kubeconfig at each renewal of its credentials
@@ -120,7 +128,11 @@ def _parse(file: Path, text: str) -> Mapping[str, Any]:
     try:
         content = yaml.safe_load(text) or {}
     except yaml.YAMLError as error:
-        raise ConfigException(f"{file} is not valid YAML: {error}") from error
+        # The error's text quotes the line, which may hold a token.
+        mark = getattr(error, "problem_mark", None)
+        raise ConfigException(
+            f"{file} is not valid YAML" + (f" in line {mark.line + 1}" if mark else "")
+        ) from None
     if not isinstance(content, dict) or not all(
         _is_list(content.get(name), key) for name, key in SECTIONS.items()
     ):

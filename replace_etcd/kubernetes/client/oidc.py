@@ -11,8 +11,8 @@ from typing import Any
 
 import aiohttp
 import structlog
-from kubernetes.aio.config import ConfigException
 
+from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer, expiry_of
 from replace_etcd.kubernetes.client.kubeconfig import Entry
 from replace_etcd.kubernetes.client.proxies import proxy_for

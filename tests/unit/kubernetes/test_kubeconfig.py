@@ -60,8 +60,12 @@ def test_each_kubeconfig_error_is_explained(tmp_path: Path) -> None:
     wrong_yaml.write_text("clusters: [")
     wrong_content.write_text("users: [{name: ann, user: token}]")
     for sentence, call in {
-        "has no current context: set REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: found.context(None),
-        "has no context c: set REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: found.context("c"),
+        "has no current context: set --context or REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: (
+            found.context(None)
+        ),
+        "has no context c: set --context or REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: (
+            found.context("c")
+        ),
         "names the cluster 'gone', which no file of": lambda: found.cluster_of(found.context("a")),
         "names no file that exists": lambda: read_kubeconfig(str(tmp_path / "missing")),
         "yaml is not valid YAML": lambda: read_kubeconfig(str(wrong_yaml)),
