@@ -45,6 +45,11 @@ def arguments() -> argparse.Namespace:
     fleet.add_argument("--activities", type=int, default=50, help="the worker's limit on concurrent steps")
     node = parts.add_parser("node", help="replace the members of many user clusters on a dead node")
     node.add_argument("--user-clusters", type=int, default=60)
+    diagnosis = parts.add_parser("diagnose", help="the command diagnose, for one etcd and for a fleet")
+    diagnosis.add_argument("--runs", type=int, default=10)
+    diagnosis.add_argument(
+        "--size", type=int, default=500, help="number of healthy etcd clusters, at least 2"
+    )
     parts.add_parser("report", help="generate the tables and the picture from the stored results")
     return parser.parse_args()
 
@@ -104,6 +109,10 @@ def main() -> int:
         from benchmarks import node  # noqa: PLC0415
 
         node.run(asked.user_clusters, LabOptions(kubernetes="simulated"))
+    elif asked.part == "diagnose":
+        from benchmarks import diagnose  # noqa: PLC0415
+
+        diagnose.run(asked.runs, asked.size)
     elif asked.part == "report":
         from benchmarks import report  # noqa: PLC0415
 

@@ -6,6 +6,7 @@ import statistics
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from benchmarks.diagnose import Diagnoses
 from benchmarks.fleet import REAL, Fleets
 from benchmarks.history import Histories
 from benchmarks.models import RESULTS, Machine, Measurement, Replacements, Span, Spread, spread
@@ -252,6 +253,12 @@ def startup(result: Startup, known: Machine) -> str:
     return "\n\n".join([table(["", f"{result.help_seconds.runs} runs"], rows), _place(result.machine, known)])
 
 
+def diagnoses(result: Diagnoses, known: Machine) -> str:
+    """Return the table of the times of `diagnose`."""
+    rows = [[case, shown(seconds), str(seconds.runs)] for case, seconds in result.seconds.items()]
+    return "\n\n".join([table(["", "whole command, s", "runs"], rows), _place(result.machine, known)])
+
+
 def _place(found: Machine, known: Machine | None = None) -> str:
     """Describe when and where a result was measured. The hardware is omitted if it equals that of `known`."""
     commit = f", commit `{found.commit}`" if found.commit else ""
@@ -292,6 +299,8 @@ def blocks() -> dict[str, str]:
                 found[file.stem] = steps(Requests.model_validate_json(text), main.walks)
             case "history":
                 found[file.stem] = history(Histories.model_validate_json(text))
+            case "diagnose":
+                found[file.stem] = diagnoses(Diagnoses.model_validate_json(text), main.machine)
             case "startup":
                 found[file.stem] = startup(Startup.model_validate_json(text), main.machine)
     return found

@@ -22,6 +22,7 @@ from replace_etcd.etcd.etcdctl import HashKv
 from replace_etcd.etcd.keyspace import read_hashes
 from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.plan import Member
 from replace_etcd.runtime.gather import gather
@@ -55,6 +56,24 @@ async def collect_member(cluster: AdminCluster, namespace: str, member: MemberEv
 async def refresh_pod(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
     """Read the pod again, because a crash-looping container may have been running just at the previous read."""
     return replace(member, pod=await cluster.get(POD, member.name, namespace))
+
+
+async def collect_volume_use(
+    cluster: AdminCluster, stateful_set: Object, member: MemberEvidence
+) -> MemberEvidence:
+    """Find out whether a replica without a scheduled pod has never had a volume."""
+    names = claim_names(stateful_set, member.name)
+    if not names or (member.pod and member.pod["spec"].get("nodeName")):
+        return member
+    try:
+        claims = await gather(
+            *(cluster.get(CLAIM, name, stateful_set["metadata"]["namespace"]) for name in names)
+        )
+    except Forbidden:
+        return member
+    return replace(
+        member, never_had_volume=not any(claim and claim["spec"].get("volumeName") for claim in claims)
+    )
 
 
 async def collect_node(

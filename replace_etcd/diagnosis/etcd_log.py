@@ -131,6 +131,12 @@ def last_lines(text: str, count: int = 5) -> list[str]:
     return lines[::-1]
 
 
+def own_lines(text: str, count: int) -> list[str]:
+    """Return the level, message and error of etcd's last entries, without their other fields or a script's output."""
+    own = [entry for entry in _parse(text) if entry.level or entry.crash]
+    return [_shorten(f"{entry.level or 'crash'}: {entry.text}") for entry in own[-count:]]
+
+
 def _split_at_exit(entries: list[_Entry]) -> tuple[list[_Entry], list[_Entry]]:
     """Split the log of the last etcd process into the entries before its first fatal entry, and the fatal entries."""
     starts = [

@@ -10,6 +10,8 @@ from replace_etcd.cluster import Object
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import Alarm, HashKv, MemberStatus
 from replace_etcd.models.plan import Member
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.runtime.certificates import Certificate
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,8 @@ class MemberEvidence:
     """The warning Events about the pod, or about its creation if there is no pod; the newest last."""
     logs: Logs = Logs()
     """The logs of the failing init container, if there is one; otherwise the logs of the etcd container."""
+    never_had_volume: bool = False
+    """Whether the replica's claims are known to be missing or to wait for a volume, so that it can have no data."""
 
     @property
     def status(self) -> MemberStatus | None:
@@ -115,6 +119,17 @@ class MajorityView:
 
 
 @dataclass(frozen=True)
+class CertificateFile:
+    """A certificate file as a pod sees it."""
+
+    pod: str
+    path: str
+    certificate: Certificate
+    """The first certificate of a chain; of several authorities, the authority that expires last."""
+    is_authority: bool = False
+
+
+@dataclass(frozen=True)
 class Evidence:
     """All the evidence on which the diagnosis of one etcd cluster is based."""
 
@@ -123,6 +138,17 @@ class Evidence:
     now: datetime
     """The current time according to the API server."""
     majority: MajorityView = MajorityView()
+    container: Object = field(default_factory=dict)
+    """The etcd container of the pod template, with the options from its ConfigMaps."""
+    etcdctl: EtcdctlAccess | None = None
+    """The options with which `etcdctl` has reached the members, for the commands of a remedy."""
+    certificates: list[CertificateFile] = field(default_factory=list)
+    """The certificate files of each pod in which a certificate has expired."""
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the StatefulSet."""
+        return str(self.stateful_set["metadata"]["namespace"])
 
     @property
     def statuses(self) -> dict[str, MemberStatus]:

@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.alarms import way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
+from replace_etcd.diagnosis.expiry import expired_certificates
 from replace_etcd.diagnosis.majority import (
     have_different_data,
     largest_group_with_leader,
@@ -11,19 +13,22 @@ from replace_etcd.diagnosis.majority import (
     why_outside,
 )
 from replace_etcd.diagnosis.members_left import after_members_left, pods_that_left
+from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, way_to_form
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
-from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, MemberStatus, belongs_to
+from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, Alarm, MemberStatus, alarms_in, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
 
 NO_QUORUM = "a member cannot be replaced without a quorum; to restore the cluster, see docs/restore.md"
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
+WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
+"""A member that has failed for one of these causes would not return to a quorum with a new certificate."""
 CONCLUSIONS = {
     Cure.REPLACE: "A replacement cures this.",
     Cure.REPAIR: "A replacement does not cure this.",
@@ -41,6 +46,21 @@ CONCLUSIONS_BY_CAUSE = {
 
 def diagnose(evidence: Evidence) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
+    found = _by_members(evidence)
+    lost = [member for member in found.failed if member.cause in WITHOUT_DATA]
+    can_have_quorum = len(evidence.members) - len(lost) >= quorum(len(evidence.members))
+    if can_have_quorum and (expired := expired_certificates(evidence)):
+        text, way_out = expired
+        return _repair(
+            Problem.EXPIRED_CERTIFICATE, " ".join([text, *_sentences(lost)]), way_out, found.failed
+        )
+    if found.cure is Cure.RESTORE and all(map(has_no_history, evidence.members)):
+        text = " ".join([NEVER_FORMED, *_sentences(found.failed)])
+        return _repair(Problem.NEVER_FORMED, text, way_to_form(evidence, found.failed), found.failed)
+    return found
+
+
+def _by_members(evidence: Evidence) -> EtcdDiagnosis:
     following = largest_group_with_leader(evidence.statuses)
     if left := pods_that_left(evidence, following):
         return after_members_left(evidence, left)
@@ -55,9 +75,8 @@ def diagnose(evidence: Evidence) -> EtcdDiagnosis:
     ]
     survivors = {pod: status for pod, status in following.items() if pod not in wrong}
     if problem := _problem_of_survivors(evidence, survivors, explains_alarm=_explains_alarm(evidence, wrong)):
-        text, way_out = problem
-        summary = " ".join([*_sentences(failed), text, CONCLUSIONS[Cure.REPAIR]])
-        return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=failed, way_out=way_out)
+        kind, text, way_out = problem
+        return _repair(kind, " ".join([*_sentences(failed), text]), way_out, failed)
     return _with_majority(evidence, failed)
 
 
@@ -137,9 +156,8 @@ def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDia
     if not failed:
         unknown = evidence.majority.why_no_hashes
         caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else ""
-        return EtcdDiagnosis(
-            cure=Cure.NONE_NEEDED, summary=f"All {_number(healthy)} members are healthy.{caveat}"
-        )
+        who = "The only member is" if healthy == 1 else f"All {_number(healthy)} members are"
+        return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{who} healthy.{caveat}")
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
     cure = worst.cause.cure
     conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause, CONCLUSIONS[cure])
@@ -196,28 +214,47 @@ def _explains_alarm(evidence: Evidence, wrong: Mapping[str, Finding]) -> bool:
 
 def _problem_of_survivors(
     evidence: Evidence, survivors: Mapping[str, MemberStatus], *, explains_alarm: bool
-) -> tuple[str, WayOut] | None:
+) -> tuple[Problem, str, WayOut] | None:
     """Return the problem of the members that a replacement would keep, and its remedy; None if they are healthy."""
     if have_different_data(evidence, survivors):
         text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
-        return text, WayOut(
-            sentence="do not replace a member, because the new member could copy corrupt data: see docs/restore.md"
+        return (
+            Problem.DATA_DIFFERS,
+            text,
+            WayOut(
+                sentence="do not replace a member, because the new member could copy corrupt data: see docs/restore.md"
+            ),
         )
     pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
+    # An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member.
+    none_has_failed = len(survivors) == len(evidence.members) and not any(
+        each.learner for each in survivors.values()
+    )
     alarms = [
         alarm
-        for alarm in evidence.majority.alarms or []
-        if alarm.member_id in pods and not (alarm.alarm == CORRUPT and explains_alarm)
+        for alarm in _alarms(evidence, survivors)
+        if (alarm.member_id in pods or none_has_failed) and not (alarm.alarm == CORRUPT and explains_alarm)
     ]
     if not alarms:
         return None
-    named = ", ".join(f"{alarm.alarm} of {pods[alarm.member_id]}" for alarm in alarms)
-    sentence = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
+    named = ", ".join(f"{alarm.alarm} of {pods.get(alarm.member_id, 'a former member')}" for alarm in alarms)
+    text = f"etcd refuses writes because of an alarm: {named}."
     if any(alarm.alarm == CORRUPT for alarm in alarms):
-        sentence = (
-            "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
-        )
-    return f"etcd refuses writes because of an alarm: {named}.", WayOut(sentence=sentence)
+        return Problem.CORRUPT_ALARM, text, way_to_end_corrupt_alarm(evidence, survivors)
+    return Problem.DATABASE_FULL, text, way_to_free_space(evidence, survivors)
+
+
+def _alarms(evidence: Evidence, survivors: Mapping[str, MemberStatus]) -> list[Alarm]:
+    """Return the listed alarms; without that list, the NOSPACE alarms in a status. CORRUPT needs the hashes, too."""
+    if evidence.majority.alarms is not None or not survivors:
+        return evidence.majority.alarms or []
+    reported = alarms_in(next(iter(survivors.values())))
+    return [] if any(alarm.alarm == CORRUPT for alarm in reported) else reported
+
+
+def _repair(problem: Problem, text: str, way_out: WayOut, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
+    summary = f"{text} {CONCLUSIONS[Cure.REPAIR]}"
+    return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=failed, way_out=way_out, problem=problem)
 
 
 def _sentences(failed: list[MemberDiagnosis]) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
 
 WHICH_DATA = (
@@ -48,4 +48,10 @@ def after_members_left(evidence: Evidence, left: list[str]) -> EtcdDiagnosis:
         MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding="has no voting member in the cluster")
         for pod in left
     ]
-    return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=failed, way_out=WayOut(sentence=ADD_AGAIN))
+    return EtcdDiagnosis(
+        cure=Cure.REPAIR,
+        summary=summary,
+        failed=failed,
+        way_out=WayOut(sentence=ADD_AGAIN),
+        problem=Problem.MEMBERS_LEFT,
+    )

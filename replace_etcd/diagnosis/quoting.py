@@ -4,8 +4,12 @@ import re
 
 LONGEST_QUOTE = 400
 _PASSWORD = re.compile(
-    r"(?i)(password\w*=|--password |--user[= ][^\s:]+:|ETCDCTL_USER=[^\s:]+:)(\"[^\"]*\"|'[^']*'|\S+)"
+    r"(?i)((?:passw(?:or)?d|passphrase|secret|token|(?:api|access|private)[_-]?key)\w{0,40}="
+    r"|password\w{0,40}\"?: ?(?=\")"
+    r"|--password |--user[= ]['\"]?[^\s:]+:|ETCDCTL_USER=[^\s:]+:|\b(?:Bearer|Authorization: Basic) )"
+    r"(\"[^\"]*\"|'[^']*'|\S+)"
 )
+_PASSWORD_IN_URL = re.compile(r"(://[^\s/:@]*:)([^\s/]+)(?=@)")
 
 
 def quoted(text: str) -> str:
@@ -16,5 +20,12 @@ def quoted(text: str) -> str:
 
 
 def without_passwords(line: str) -> str:
-    """Hide the passwords that a start script prints when it traces its commands."""
-    return _PASSWORD.sub(r"\1***", line)
+    """Hide the passwords and tokens that a start script prints when it traces its commands."""
+    return _PASSWORD_IN_URL.sub(r"\1***", _PASSWORD.sub(r"\1***", line))
+
+
+def passwords_in(line: str) -> list[str]:
+    """Return what `without_passwords` hides."""
+    return [
+        found[2].strip("\"'") for pattern in (_PASSWORD, _PASSWORD_IN_URL) for found in pattern.finditer(line)
+    ]

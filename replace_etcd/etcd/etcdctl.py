@@ -32,7 +32,7 @@ LOG_IN = (
 )
 """A shell script that reads root's password inside the pod, so that it is in no command line, history, log or error."""
 
-CORRUPT = "CORRUPT"
+NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
 NOBODY = ALL_MEMBERS = "0"
 """Member id 0: the leader's id during an election, and the member id of an alarm for the whole cluster."""
 
@@ -48,6 +48,9 @@ class MemberStatus(Message):
     raft_applied_index: int = 0
     revision: int = 0
     db_size: int = 0
+    db_size_in_use: int = 0
+    """The size without the free pages, which a defragmentation releases."""
+    db_size_quota: int = 0
     learner: bool = False
     errors: list[str] = []
 
@@ -157,6 +160,8 @@ def parse_status(output: str) -> MemberStatus:
         raft_applied_index=status.get("raftAppliedIndex", 0),
         revision=header.get("revision", 0),
         db_size=status.get("dbSize", 0),
+        db_size_in_use=status.get("dbSizeInUse", 0),
+        db_size_quota=status.get("dbSizeQuota", 0),
         learner=status.get("isLearner", False),
         errors=status.get("errors") or [],
     )
@@ -182,11 +187,17 @@ def parse_hash(output: str) -> HashKv:
 
 def parse_alarms(output: str) -> list[Alarm]:
     """Read `alarm list -w json`; the answer has no `alarms` where there are none."""
-    names = {1: "NOSPACE", 2: CORRUPT}
+    names = {1: NOSPACE, 2: CORRUPT}
     return [
         Alarm(member_id=hexadecimal(alarm.get("memberID", 0)), alarm=names.get(alarm.get("alarm", 0), "NONE"))
         for alarm in json.loads(output).get("alarms") or []
     ]
+
+
+def alarms_in(status: MemberStatus) -> list[Alarm]:
+    """Return the alarms among the errors of a status. Each member reports the alarms of all members."""
+    found = (re.fullmatch(r"(?:memberID:(\d+) +)?alarm:(\w+)", error.strip()) for error in status.errors)
+    return [Alarm(member_id=hexadecimal(int(each[1] or 0)), alarm=each[2]) for each in found if each]
 
 
 def version_tuple(version: str) -> tuple[int, ...]:

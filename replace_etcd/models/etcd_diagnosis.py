@@ -1,11 +1,12 @@
 """The diagnosis of an etcd cluster: the cause of each failure, and its cure.
 
-`survey`, `doctor`, `plan` and every waiting step report this same model.
+`diagnose`, `survey`, `doctor`, `plan` and every waiting step report this same model.
 """
 
 from enum import StrEnum
 
 from replace_etcd.models import Message
+from replace_etcd.models.target import IfSet
 from replace_etcd.models.way_out import WayOut
 
 
@@ -76,6 +77,19 @@ _CURED_BY_REPLACEMENT = {
 }
 
 
+class Problem(StrEnum):
+    """A problem of the whole cluster, which no replacement cures."""
+
+    DATABASE_FULL = "database_full"
+    CORRUPT_ALARM = "corrupt_alarm"
+    """The alarm is active, but the hashes identify no corrupt member."""
+    DATA_DIFFERS = "data_differs"
+    """The members' data differs, and no majority shows which data is correct."""
+    EXPIRED_CERTIFICATE = "expired_certificate"
+    NEVER_FORMED = "never_formed"
+    MEMBERS_LEFT = "members_left"
+
+
 class MemberDiagnosis(Message):
     """Why the member of one pod has failed."""
 
@@ -101,6 +115,7 @@ class EtcdDiagnosis(Message):
     failed: list[MemberDiagnosis] = []
     way_out: WayOut | None = None
     """The remedy, if the cure is not a replacement."""
+    problem: IfSet[Problem | None] = None
 
     def of(self, pod: str) -> MemberDiagnosis | None:
         """Return the diagnosis of a pod's member; None if that member has not failed."""

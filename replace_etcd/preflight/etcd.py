@@ -16,7 +16,11 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.preflight.credentials.certificates import check_certificates
 from replace_etcd.preflight.credentials.etcd_access import refuse_without_leader, require_majority, way_out
-from replace_etcd.preflight.members.cause import check_cause, refuse_if_no_member_is_the_cause
+from replace_etcd.preflight.members.cause import (
+    check_cause,
+    refuse_if_majority_is_kept_apart,
+    refuse_if_no_member_is_the_cause,
+)
 from replace_etcd.preflight.members.examination import Examination, WaitLimits, examine
 from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
@@ -58,23 +62,25 @@ async def check_etcd(state: PreflightState) -> None:
         ASK_AGAIN_SECONDS,
     )
     state.etcdctl, *_ = accesses(state.etcd_container, state.tools.settings, state.namespace)
-    _, found = await gather(
+    certificates, found = await gather(
         check_certificates(state),
         examine(state, limits, is_resumed=state.record is not None, on_denial=start_trial_client),
     )
-    state.evidence, state.diagnosis = found.evidence, diagnose(found.evidence)
+    evidence = replace(found.evidence, certificates=certificates)
+    state.evidence, state.diagnosis = evidence, diagnose(evidence)
     state.statuses = largest_group_with_leader(found.health.statuses)
     if not state.findings.may_go_on and state.diagnosis.cure is not Cure.RESTORE:  # nobody can ask as root
         return
     if (
         _refuse_locked_database(state, found)
         or await refuse_if_members_left(state)
+        or refuse_if_majority_is_kept_apart(state)
         or not await require_majority(state, found.health)
         or not await _list_members(state)
     ):
         return
     view = await ask_majority(state.etcd or Survivors(state.tools), state, _voter_pods(state), state.members)
-    state.evidence = replace(found.evidence, majority=view)
+    state.evidence = replace(evidence, majority=view)
     state.diagnosis = diagnose(state.evidence)
     if await refuse_missing_pods(state):
         return

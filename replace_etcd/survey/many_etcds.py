@@ -6,25 +6,27 @@ preflight, with alarms and hashes, if the survey covers only its namespace or if
 """
 
 import asyncio
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.collect import collect_member, now_of
 from replace_etcd.diagnosis.evidence import Evidence, Logs, MemberEvidence, NodeEvidence
+from replace_etcd.diagnosis.expiry import says_expired
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.errors import ClusterError, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, answer_of
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.etcdctl import MemberStatus, alarms_in
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
 from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
 from replace_etcd.models.discovery import HostedEtcd, JoinMethod
-from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.credentials.access_search import NO_ENV, AccessSearch
@@ -47,8 +49,18 @@ ALL_ANSWERS_SECONDS = 12.0
 """The time limit for all queries together, so that a survey of 500 clusters ends within 30 s even if none answers."""
 EXAMINATION_SECONDS = 8.0
 """The extra time, beyond `ALL_ANSWERS_SECONDS`, for the full examination of a single cluster."""
-ALARM = "alarm:"
-"""The text that marks an alarm among the errors in a member's status."""
+
+
+@dataclass(frozen=True)
+class ExaminedEtcd:
+    """The survey's result for one etcd cluster, and the evidence for that result."""
+
+    etcd: HostedEtcd
+    surveyed: SurveyedEtcd
+    evidence: Evidence | None
+    diagnosis: EtcdDiagnosis | None
+    refusals: list[str]
+    """The errors of the queries to Ready pods that could not be asked, and that count as healthy."""
 
 
 class EtcdSurvey:
@@ -61,6 +73,8 @@ class EtcdSurvey:
         pods: MemberPods,
         nodes: dict[str, bool] | None,
         tools: Toolbox | None = None,
+        *,
+        seconds: float | None = None,
     ) -> None:
         """Without `tools`, neither logs nor Events are read."""
         self._settings = settings
@@ -69,36 +83,75 @@ class EtcdSurvey:
         self._nodes = nodes
         self._tools = tools
         self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
-        self._deadline = asyncio.get_running_loop().time() + ALL_ANSWERS_SECONDS
+        self._seconds = seconds or ALL_ANSWERS_SECONDS
+        self._deadline = asyncio.get_running_loop().time() + self._seconds
         self.without_logs: set[str] = set()
         """The namespaces in which the worker lacks the permission to read logs."""
 
     async def read(self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False) -> SurveyedEtcd:
         """Return the health of the cluster's members, and whether a replacement is needed and possible."""
+        return (await self.examine(etcd, stateful_set, thoroughly=thoroughly)).surveyed
+
+    async def examine(
+        self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False, trusts_ready: bool = True
+    ) -> ExaminedEtcd:
+        """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked in any case."""
         names = pod_names(stateful_set)
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
-        diagnosis = None
-        if etcd.namespace not in self._pods.forbidden:
+        evidence: Evidence | None = None
+        diagnosis: EtcdDiagnosis | None = None
+        if names and etcd.namespace not in self._pods.forbidden:
             members = [member_of(name, pods.get(name), self._nodes) for name in names]
             is_ours = etcd.join_method is not JoinMethod.OPERATOR and not too_few(etcd.replicas)
-            if members and (thoroughly or (is_ours and not all(member.is_healthy for member in members))):
-                evidence = await self._evidence(etcd, stateful_set, members, thoroughly=thoroughly)
-                diagnosis = diagnose(evidence)
-                members = [
-                    as_diagnosed(*pair, diagnosis) for pair in zip(members, evidence.members, strict=True)
-                ]
+            all_ready = all(member.is_healthy for member in members)
+            if all_ready and not (thoroughly or trusts_ready):
+                evidence = await self._by_one_member(etcd, stateful_set, members)
+            if evidence is None and (thoroughly or not trusts_ready or (is_ours and not all_ready)):
+                evidence = await self._evidence(
+                    etcd, stateful_set, members, thoroughly=thoroughly or not trusts_ready
+                )
+        refusals = (
+            [each.answer.words for each in evidence.members if each.answer and _is_only_ready(each)]
+            if evidence
+            else []
+        )
+        if evidence is not None:
+            evidence = _trusting_readiness(evidence)
+            diagnosis = diagnose(evidence)
+            members = [as_diagnosed(*pair, diagnosis) for pair in zip(members, evidence.members, strict=True)]
         other_revision = with_other_revision(stateful_set, pods)
         replacement, why = forecast_replacement(members, etcd.why_not, other_revision, diagnosis)
         if replacement is Replacement.POSSIBLE and etcd.provided_that:
             why = f"if {etcd.provided_that}"
-        return SurveyedEtcd(
+        surveyed = SurveyedEtcd(
             namespace=etcd.namespace,
             name=etcd.name,
             members=members,
             replacement=replacement,
             why=why,
             diagnosis=diagnosis if diagnosis and diagnosis.cure is not Cure.NONE_NEEDED else None,
+        )
+        return ExaminedEtcd(etcd, surveyed, evidence, diagnosis, refusals)
+
+    async def _by_one_member(
+        self, etcd: HostedEtcd, stateful_set: Object, members: list[SurveyedMember]
+    ) -> Evidence | None:
+        """Ask one member of a cluster whose pods are all Ready; None unless it answers as a healthy voter.
+
+        Its status shows the alarms of all members, a lost quorum, and an expired certificate. A probe may show none.
+        """
+        try:
+            async with asyncio.timeout_at(self._deadline), self._at_once:
+                container = await self._container(etcd, stateful_set["spec"]["template"])
+                answer = await self._answer(etcd.namespace, container, members[0].pod)
+        except TimeoutError:
+            return None
+        if not (answer.value and answer.value.is_healthy_voter):
+            return None
+        first, *others = [await self._member(etcd, stateful_set, member) for member in members]
+        return Evidence(
+            stateful_set, [replace(first, answer=answer), *others], self._now(), container=container
         )
 
     async def _evidence(
@@ -107,21 +160,25 @@ class EtcdSurvey:
         evidence = await self._examined(stateful_set) if thoroughly else None
         if evidence is None:
             found = await gather(*(self._member(etcd, stateful_set, member) for member in members))
-            evidence = Evidence(
-                stateful_set, list(found), now_of(self._tools.cluster) if self._tools else datetime.now(UTC)
-            )
-            has_alarm = any(
-                ALARM in error for status in evidence.statuses.values() for error in status.errors
-            )
+            evidence = Evidence(stateful_set, list(found), self._now())
+            has_alarm = any(map(alarms_in, evidence.statuses.values()))
             # A pod that is Ready without a majority of the pods may be all that is left of the member list.
             may_have_left = (
                 any(each.is_healthy for each in members) and diagnose(evidence).cure is Cure.RESTORE
             )
-            if (has_alarm or may_have_left) and not thoroughly:
+            may_be_new = (
+                not evidence.statuses
+                and any(map(has_no_history, found))
+                and not any(each.is_healthy for each in members)
+            )
+            if (has_alarm or may_have_left or may_be_new) and not thoroughly:
                 evidence = await self._examined(stateful_set) or evidence
         if any(member.logs.is_forbidden for member in evidence.members):
             self.without_logs.add(etcd.namespace)
         return evidence
+
+    def _now(self) -> datetime:
+        return now_of(self._tools.cluster) if self._tools else datetime.now(UTC)
 
     async def _examined(self, stateful_set: Object) -> Evidence | None:
         """Collect the preflight's evidence; None without `tools`, after the deadline, or when rate-limited."""
@@ -129,15 +186,9 @@ class EtcdSurvey:
             return None
         try:
             async with asyncio.timeout_at(self._deadline + EXAMINATION_SECONDS), self._at_once:
-                evidence = await examine_once(self._tools, stateful_set)
+                return await examine_once(self._tools, stateful_set, self._seconds + EXAMINATION_SECONDS)
         except (TimeoutError, NotSent):
             return None
-        # If a Ready pod could not be queried, its readiness is better evidence than the failed query.
-        members = [
-            replace(member, answer=None) if member.could_not_be_asked and is_ready(member.pod) else member
-            for member in evidence.members
-        ]
-        return replace(evidence, members=members)
 
     async def _member(self, etcd: HostedEtcd, stateful_set: Object, member: SurveyedMember) -> MemberEvidence:
         """Return a member's evidence from the listings; for a failed member, add status and logs until the deadline."""
@@ -199,3 +250,14 @@ class EtcdSurvey:
         ]
         silent = [each for each in answers if each.kind is OutcomeKind.NOT_REACHABLE]
         return next(iter(alive + silent), answer)
+
+
+def _trusting_readiness(evidence: Evidence) -> Evidence:
+    members = [replace(each, answer=None) if _is_only_ready(each) else each for each in evidence.members]
+    return replace(evidence, members=members)
+
+
+def _is_only_ready(member: MemberEvidence) -> bool:
+    """Whether a Ready pod could not be queried, so that its readiness is better evidence than the failed query."""
+    is_expired = member.answer is not None and says_expired(member.answer.words)
+    return member.could_not_be_asked and is_ready(member.pod) and not is_expired

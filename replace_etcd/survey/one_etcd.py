@@ -1,4 +1,4 @@
-"""Diagnoses one etcd cluster without the other preflight checks, for `doctor` and for a survey of one namespace."""
+"""Diagnoses one etcd cluster without the other preflight checks, for `diagnose`, `doctor` and `survey`."""
 
 import asyncio
 from dataclasses import replace
@@ -16,11 +16,13 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.credentials.certificates import check_certificates
 from replace_etcd.preflight.credentials.etcd_access import way_out
 from replace_etcd.preflight.members.cause import warn_of_unread_logs
 from replace_etcd.preflight.members.examination import WaitLimits, examine
 from replace_etcd.preflight.members.version import warn_of_etcd_version
 from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 NAME = "members"
@@ -28,6 +30,7 @@ ANSWER_SECONDS = 3.0
 SLOW_ANSWER_SECONDS = 6.0
 ALL_ANSWERS_SECONDS = 20.0
 """The time limit for all attempts to reach the members. The other checks need the rest of the activity's timeout."""
+ELECTION_SECONDS = 2.0  # an election takes one to two election time-outs, 1 s each by default
 SEE_PLAN = "run `replace-etcd plan` to see whether a member can be replaced"
 
 
@@ -51,10 +54,10 @@ async def check_health(tools: Toolbox, stateful_set: Object, findings: Findings)
     warn_of_unread_logs(evidence.members, findings)
 
 
-async def examine_once(tools: Toolbox, stateful_set: Object) -> Evidence:
-    """Collect the same evidence as the preflight, without waiting for elections or restarts.
+async def examine_once(tools: Toolbox, stateful_set: Object, seconds: float | None = None) -> Evidence:
+    """Collect the same evidence as the preflight, without waiting for restarts.
 
-    Raises `TimeoutError` after `ALL_ANSWERS_SECONDS`.
+    Raises `TimeoutError` after `seconds`, by default `ALL_ANSWERS_SECONDS`.
     """
     state = PreflightState(
         tools,
@@ -72,10 +75,25 @@ async def examine_once(tools: Toolbox, stateful_set: Object) -> Evidence:
         first_pod=f"{state.stateful_set_name}-0",
     )
     state.etcdctl, *_ = accesses(state.etcd_container, tools.settings, state.namespace)
-    async with asyncio.timeout(ALL_ANSWERS_SECONDS):
-        evidence = (await examine(state, WaitLimits(ANSWER_SECONDS, SLOW_ANSWER_SECONDS))).evidence
+    async with asyncio.timeout(seconds or ALL_ANSWERS_SECONDS):
+        certificates, evidence = await gather(check_certificates(state), _after_election(state))
+        evidence = replace(evidence, certificates=certificates)
         following = largest_group_with_leader(evidence.statuses)
         voters = [pod for pod, status in following.items() if not status.learner]
         if not voters or len(following) < quorum(len(evidence.members)):
             return evidence
         return replace(evidence, majority=await ask_majority(EtcdClient(tools), state, voters))
+
+
+async def _after_election(state: PreflightState) -> Evidence:
+    """Query the members, and once more if they may be electing a leader: an election is not a lost quorum."""
+    limits = WaitLimits(ANSWER_SECONDS, SLOW_ANSWER_SECONDS)
+    evidence = (await examine(state, limits)).evidence
+    if (
+        len(largest_group_with_leader(evidence.statuses))
+        < quorum(len(evidence.members))
+        <= len(evidence.statuses)
+    ):
+        await asyncio.sleep(ELECTION_SECONDS)
+        return (await examine(state, limits)).evidence
+    return evidence

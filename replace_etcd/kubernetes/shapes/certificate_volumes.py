@@ -5,6 +5,7 @@ The utility Pod mounts these volumes at the same paths, so that the same `etcdct
 
 import posixpath
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from replace_etcd.cluster import Object
 from replace_etcd.models.target import EtcdctlAccess
@@ -51,3 +52,36 @@ def projected_secrets_of(volumes: list[Object]) -> list[str]:
         each for volume in volumes for each in volume["source"].get("projected", {}).get("sources", [])
     ]
     return [source["secret"]["name"] for source in sources if "secret" in source]
+
+
+class SecretKey(NamedTuple):
+    """The key of a Secret that a container sees as a file."""
+
+    secret: str
+    key: str
+    by_sub_path: bool
+    """The kubelet never updates a file that is mounted by `subPath`."""
+
+
+def secret_key_of(pod_spec: Object, container: Object, file: str) -> SecretKey | None:
+    """Return the Secret and the key from which a file comes; None if the manifest does not show a single Secret."""
+    found = certificate_volumes({"spec": pod_spec}, container, EtcdctlAccess(endpoint=""), [file])
+    if not found:
+        return None
+    source, mount = found[0]["source"], found[0]["mount"]
+    path = posixpath.normpath(
+        posixpath.join(mount.get("subPath", ""), posixpath.relpath(file, mount["mountPath"]))
+    )
+    secrets = [
+        each["secret"]
+        for each in (source, *source.get("projected", {}).get("sources", []))
+        if "secret" in each
+    ]
+    listed = [
+        (each, item["key"]) for each in secrets for item in each.get("items") or [] if item["path"] == path
+    ]
+    candidates = listed or [(each, path) for each in secrets if not each.get("items")]
+    if len(candidates) != 1:
+        return None
+    secret, key = candidates[0]
+    return SecretKey(secret.get("secretName") or secret["name"], key, "subPath" in mount)

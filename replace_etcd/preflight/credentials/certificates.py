@@ -8,11 +8,13 @@ utility Pod reads the certificates before the member is removed.
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.collect import now_of
+from replace_etcd.diagnosis.evidence import CertificateFile
 from replace_etcd.errors import NotSent, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, CONTAINER
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.preflight.state import PreflightState
@@ -32,14 +34,17 @@ NO_PROGRAM = "executable file not found"
 OPTIONS = ("cert-file", "peer-cert-file", "client-cert-file", "trusted-ca-file", "peer-trusted-ca-file")
 
 
-async def check_certificates(state: PreflightState) -> None:
-    """Refuse if a certificate could expire before the replacement ends, including the longest permitted hold."""
+async def check_certificates(state: PreflightState) -> list[CertificateFile]:
+    """Refuse if a certificate could expire before the replacement ends, including the longest permitted hold.
+
+    Returns the files of the pods that have an expired certificate, as evidence for the diagnosis.
+    """
     access = state.etcdctl or documented_access(state.tools.settings)
     paths = certificate_files(state.etcd_container, access)
     if not paths:
         why = "etcd signs its own" if access.skips_verification else "etcd serves without TLS"
         state.findings.ok("certificates", f"no certificates are needed, because {why}")
-        return
+        return []
     running = [name for name, pod in state.pods.items() if container_runs(pod, state.container)]
     answers = await gather(*(_read_certificates(state, pod, paths) for pod in running))
     found = sorted(
@@ -57,6 +62,33 @@ async def check_certificates(state: PreflightState) -> None:
         evidence = "; ".join(errors) or "the certificates could not be read in any pod"
         way_out = f"check that these certificates stay valid during the replacement: {', '.join(paths)}"
         state.findings.warn("certificates that could not be read", evidence, way_out)
+    now = now_of(state.tools.cluster)
+    expired = [
+        pod
+        for pod, (own, _) in zip(running, answers, strict=True)
+        if any(one.not_after <= now for one in own)
+    ]
+    return [
+        file for files in await gather(*(_by_file(state, pod, paths) for pod in expired)) for file in files
+    ]
+
+
+async def _by_file(state: PreflightState, pod: str, paths: list[str]) -> list[CertificateFile]:
+    """Read each file of a pod by itself, because the output of one `cat` does not show where a file ends."""
+    container = state.etcd_container
+    authorities = {option(container, name) for name in OPTIONS if name.endswith("ca-file")}
+    authorities.add(state.etcdctl.cacert if state.etcdctl else None)
+    files = []
+    for path in paths:
+        found, _ = await _read_certificates(state, pod, [path])
+        if found:
+            decisive = max(found, key=lambda one: one.not_after) if path in authorities else found[0]
+            files.append(CertificateFile(pod, _path_in(state, pod, path), decisive, path in authorities))
+    return files
+
+
+def _path_in(state: PreflightState, pod: str, path: str) -> str:
+    return expand(path, state.etcd_container, pod, state.namespace)
 
 
 def _report_expiry(state: PreflightState, found: list[Certificate]) -> None:
@@ -93,9 +125,10 @@ async def _read_certificates(
 
     The caller reads every pod, because a renewed Secret reaches the pods at different times.
     """
+    command = ["cat", *(_path_in(state, pod, path) for path in paths)]
     try:
         answer = await state.tools.cluster.execute(
-            state.namespace, pod, state.container, ["cat", *paths], seconds=READ_SECONDS
+            state.namespace, pod, state.container, command, seconds=READ_SECONDS
         )
         return parse_certificates(answer.stdout), answer.stderr.strip()[-300:]
     except NotSent:  # the reason is this worker's rate limit, not the pod

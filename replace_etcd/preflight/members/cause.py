@@ -1,8 +1,9 @@
 """Preflight: checks that a replacement cures the diagnosed cause of the failure."""
 
 from replace_etcd.diagnosis.evidence import MemberEvidence
+from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, Problem
 from replace_etcd.preflight.state import Findings, PreflightState
 
 NAME = "cause of the failure"
@@ -55,6 +56,17 @@ def refuse_if_no_member_is_the_cause(state: PreflightState) -> None:
     diagnosis = state.diagnosis
     if diagnosis and diagnosis.way_out and not diagnosis.failed and state.record is None:
         state.findings.refuse(NAME, diagnosis.summary, diagnosis.way_out)
+
+
+def refuse_if_majority_is_kept_apart(state: PreflightState) -> bool:
+    """Refuse if a problem of the whole cluster explains why no majority answers, and return whether that is so."""
+    diagnosis = state.diagnosis
+    if len(state.statuses) >= quorum(state.voters) or not (diagnosis and diagnosis.way_out):
+        return False
+    if diagnosis.problem not in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+        return False
+    state.findings.refuse(NAME, diagnosis.summary, diagnosis.way_out, fatal=True)
+    return True
 
 
 def warn_of_unread_logs(members: list[MemberEvidence], findings: Findings) -> None:

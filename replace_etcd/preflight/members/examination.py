@@ -14,6 +14,7 @@ from replace_etcd.cluster import NODE, STATEFUL_SET
 from replace_etcd.diagnosis.collect import (
     collect_member,
     collect_node,
+    collect_volume_use,
     now_of,
     raise_if_not_sent,
     refresh_pod,
@@ -150,6 +151,8 @@ async def _collect(state: PreflightState, health: ClusterHealth, locked: list[st
         if member.pod is not None:
             state.pods[name] = member.pod
         member = await collect_member(cluster, state.namespace, member)
+        if not following:
+            member = await collect_volume_use(cluster, state.stateful_set, member)
         try:
             return await collect_node(cluster, member, await cluster.find(NODE))
         except Forbidden:  # the permissions check reports this
@@ -162,7 +165,14 @@ async def _collect(state: PreflightState, health: ClusterHealth, locked: list[st
         answer = await answer_of(partial(Survivors(state.tools).members_by, state, voters[0]))
         raise_if_not_sent([answer])
         listed = answer.value
-    return Evidence(state.stateful_set, list(members), now_of(cluster), MajorityView(listed))
+    return Evidence(
+        state.stateful_set,
+        list(members),
+        now_of(cluster),
+        MajorityView(listed),
+        state.etcd_container,
+        state.etcdctl,
+    )
 
 
 def _worth_waiting(found: Examination, limits: WaitLimits, *, is_resumed: bool) -> tuple[float, str]:

@@ -498,12 +498,12 @@ async def test_dropped_answers_are_not_a_lost_quorum_while_the_leader_answers(
     assert refused(await run_checks(etcd)) == {}
 
 
-async def test_expired_certificates_are_reported_together_with_the_lost_quorum() -> None:
+async def test_expired_certificates_are_reported_as_the_cause_of_the_silence() -> None:
     etcd = ScriptedEtcd()
     etcd.certificate = certificate(days=-1)
     etcd.members[0].answers = etcd.members[2].answers = False
     found = refused(await run_checks(etcd))
-    assert list(found) == ["certificates", "exactly one failed member"]
+    assert list(found) == ["certificates", "cause of the failure"]
     assert "appear to have failed" in found["certificates"]
     assert "expired" in found["certificates"]
 

@@ -1,0 +1,77 @@
+"""`replace-etcd diagnose`: reads the cluster with the person's own kubeconfig, without Temporal or a worker."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from pydantic import ValidationError
+
+from replace_etcd import __version__
+from replace_etcd.cli import options, requests
+from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
+from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
+from replace_etcd.models.diagnosed import Diagnosed, State
+from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.settings import Settings
+from replace_etcd.survey.direct import NoKubeconfig, survey_directly
+
+
+@options.with_cluster_options
+@async_command()
+async def diagnose(
+    *,
+    user_cluster: options.UserCluster = None,
+    report: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Also write the evidence for a ticket, without secrets."),
+    ] = None,
+    as_json: options.AsJson = False,
+) -> int:
+    """Show what is wrong with each etcd, and the command to run next; changes nothing.
+
+    It needs only a kubeconfig: no Temporal and no worker.
+    Exit codes: 0 all are healthy; 1 an etcd is not healthy; 2 bad input or kubeconfig;
+    3 no etcd was found, or not all could be examined.
+    """
+    request = requests.validated(SurveyRequest, {"user_cluster": user_cluster})
+    try:
+        found = await survey_directly(os.environ.get("KUBECONFIG"), _settings(), request.user_cluster)
+    except NoKubeconfig as error:
+        raise CliError(str(error)) from None
+    if as_json:
+        typer.echo(as_json_text(found.result))
+    else:
+        print_diagnosed(found.result)
+    for note in (*found.result.not_read, *found.result.not_seen):
+        print_message(note)
+    if report is not None:
+        _write(report, {"version": __version__, **found.for_ticket()})
+    return exit_code(found.result)
+
+
+def exit_code(found: Diagnosed) -> Exit:
+    """Return 0 only if an etcd was found, and every etcd that runs is known to be healthy."""
+    if found.having(State.UNHEALTHY):
+        return Exit.FAILED
+    is_proved = found.having(State.HEALTHY) and not found.having(State.UNKNOWN) and not found.not_seen
+    return Exit.OK if is_proved else Exit.REFUSED
+
+
+def _settings() -> Settings:
+    try:
+        return Settings()
+    except ValidationError as error:
+        wrong = sorted({f"REPLACE_ETCD_{str(each['loc'][0]).upper()}" for each in error.errors()})
+        raise CliError(f"the value of {' and '.join(wrong)} is not valid; see docs/settings.md") from None
+
+
+def _write(file: Path, document: dict[str, object]) -> None:
+    try:
+        file.write_text(json.dumps(document, indent=1) + "\n")
+    except OSError as error:
+        raise CliError(f"--report: cannot write {file}: {error.strerror}") from None
+    print_message(f"the evidence is in {file}")

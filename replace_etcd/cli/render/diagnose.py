@@ -1,0 +1,108 @@
+"""The output of `diagnose`: for each etcd its members, the diagnosis, and the next command.
+
+A terminal shows the end of a long output, so the most endangered etcd comes last. Commands are never wrapped.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import textwrap
+from collections.abc import Sequence
+
+import typer
+
+from replace_etcd.cli.invocation import as_typed
+from replace_etcd.models.advice_text import printable
+from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
+from replace_etcd.models.survey import Health
+from replace_etcd.models.way_out import WayOut
+
+MOST_TABLES = 3
+"""With more clusters than this, the healthy clusters are only counted."""
+MOST_PROBLEMS = 10
+"""The less endangered clusters beyond this number get one line each."""
+WIDEST = 100
+COLOURS = {State.UNHEALTHY: "red", State.UNKNOWN: "yellow", State.HEALTHY: "green", State.STOPPED: None}
+IN_WORDS = {
+    State.UNHEALTHY: "not healthy",
+    State.UNKNOWN: "health unknown",
+    State.HEALTHY: "healthy",
+    State.STOPPED: "scaled to 0",
+}
+HEALTH = {
+    Health.READY: "Ready",
+    Health.ANSWERS: "not Ready",
+    Health.FAILED: "FAILED",
+    Health.UNKNOWN: "unknown",
+}
+
+
+def as_json_text(found: Diagnosed) -> str:
+    """Return the result as JSON, with the commands as this invocation needs them."""
+    etcds = [each.model_copy(update={"next": each.next and _as_typed(each.next)}) for each in found.etcds]
+    return found.model_copy(update={"etcds": etcds}).model_dump_json(indent=2)
+
+
+def print_diagnosed(found: Diagnosed) -> None:
+    """Print the clusters that need attention, and the other clusters if they are few."""
+    problems = [each for each in found.etcds if each.next]
+    shown = found.etcds if len(found.etcds) <= MOST_TABLES else problems[:MOST_PROBLEMS]
+    blocks = [_block(each) for each in reversed(shown)]
+    if others := problems[MOST_PROBLEMS:]:
+        rows = [(each.namespace, each.name, _in_short(each)) for each in reversed(others)]
+        hint = (
+            "For the details of one of these:",
+            as_typed("  replace-etcd diagnose --user-cluster NAMESPACE"),
+        )
+        blocks.insert(0, [*_table([("NAMESPACE", "STATEFULSET", "PROBLEM"), *rows]), *hint])
+    if len(found.etcds) > 1:
+        counts = [
+            f"{len(found.having(state))} {words}" for state, words in IN_WORDS.items() if found.having(state)
+        ]
+        blocks.append([f"{len(found.etcds)} etcd clusters: {', '.join(counts)}."])
+    if blocks:
+        typer.echo("\n\n".join("\n".join(block) for block in blocks))
+
+
+def _block(etcd: DiagnosedEtcd) -> list[str]:
+    state = typer.style(IN_WORDS[etcd.state], fg=COLOURS[etcd.state], bold=True)
+    rows = [("POD", "NODE", "STATE", "ROLE", "VERSION", "DATABASE"), *map(_row, etcd.members)]
+    lines = [f"{etcd.namespace}/{etcd.name}: {state}"]
+    lines += [f"  {line}" for line in _table(rows) if etcd.members]
+    lines += _wrapped(etcd.summary)
+    if etcd.next:
+        step = _as_typed(etcd.next)
+        lines += [*_wrapped(f"Next: {step.sentence}:"), *(f"  {printable(each)}" for each in step.commands)]
+        lines += _wrapped(f"{step.afterwards[:1].upper()}{step.afterwards[1:]}.") if step.afterwards else []
+    return lines
+
+
+def _row(member: DiagnosedMember) -> tuple[str, ...]:
+    size = "" if member.database_bytes is None else f"{member.database_bytes / 2**20:.1f} MiB"
+    cells = member.pod, member.node, HEALTH[member.health], member.role, member.version, size
+    return tuple(cell or "-" for cell in cells)
+
+
+def _in_short(etcd: DiagnosedEtcd) -> str:
+    if etcd.diagnosis is None:
+        return IN_WORDS[etcd.state]
+    failed = ", ".join(f"{each.pod}: {each.cause}" for each in etcd.diagnosis.failed)
+    return (etcd.diagnosis.problem or failed or etcd.diagnosis.cure).replace("_", " ")
+
+
+def _table(rows: Sequence[Sequence[str]]) -> list[str]:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return [printable("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows]
+
+
+def _wrapped(text: str) -> list[str]:
+    """Wrap a sentence for a terminal. In a pipe it stays on one line, so that `grep` finds it."""
+    if not sys.stdout.isatty():
+        return [printable(text)]
+    width = min(shutil.get_terminal_size().columns, WIDEST)
+    return textwrap.wrap(printable(text), width, break_long_words=False, break_on_hyphens=False)
+
+
+def _as_typed(step: WayOut) -> WayOut:
+    return step.model_copy(update={"commands": [as_typed(each) for each in step.commands]})

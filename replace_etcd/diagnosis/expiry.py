@@ -1,0 +1,104 @@
+"""Recognises certificates that have expired, and says how to renew them. Does no I/O.
+
+Members with expired certificates reject each other and `etcdctl`, so they look failed, or like a lost quorum. Their
+data is intact.
+"""
+
+import shlex
+from collections import defaultdict
+
+from replace_etcd.diagnosis.evidence import CertificateFile, Evidence, MemberEvidence
+from replace_etcd.diagnosis.process import why_silent, why_without_leader
+from replace_etcd.etcd.etcdctl import NOBODY
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.runtime.certificates import time_left
+
+KEY_OPTIONS = {"cert-file": "key-file", "peer-cert-file": "peer-key-file"}
+REREAD = (
+    "the kubelet updates the files within about two minutes, and etcd reads them for each connection, so restart"
+    " nothing"
+)
+NOT_REREAD = (
+    "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath, so then restart"
+    " one member at a time"
+)
+
+
+def says_expired(text: str) -> bool:
+    """Whether an error of Go's TLS is about an expired certificate, and not about one that is not valid yet."""
+    is_expired = "certificate has expired" in text or "tls: expired certificate" in text
+    return is_expired and " is before " not in text
+
+
+def expired_certificates(evidence: Evidence) -> tuple[str, WayOut] | None:
+    """Return which certificates have expired, and the remedy; None if no expired certificate is known."""
+    if files := [each for each in evidence.certificates if each.certificate.not_after <= evidence.now]:
+        named = {f"{each.path} {time_left(each.certificate, evidence.now)}": None for each in files}
+        return f"Certificates have expired: {', '.join(named)}.", _way_to_renew(evidence, files)
+    said = next(filter(None, (_complaint(member, evidence) for member in evidence.members)), None)
+    if said is None:
+        return None
+    sentence = (
+        f"find the expired certificate in the Secrets that the pods mount, and renew it there; {REREAD}"
+    )
+    return f"A certificate has expired: {said}.", WayOut(sentence=sentence)
+
+
+def _complaint(member: MemberEvidence, evidence: Evidence) -> str:
+    """Return the finding about a member if it quotes an expired certificate; otherwise ""."""
+    if member.answer is None or (member.status and member.status.leader_id != NOBODY):
+        return ""
+    finding = why_without_leader(member) if member.status else why_silent(member, evidence.now)
+    is_expired = finding.cause is Cause.CERTIFICATE and says_expired(f"{finding.text} {member.answer.words}")
+    return f"{member.name} {finding.text}" if is_expired else ""
+
+
+def _way_to_renew(evidence: Evidence, expired: list[CertificateFile]) -> WayOut:
+    """The commands change no Secret unless all its files exist, and put no private key on a command line."""
+    spec = evidence.stateful_set["spec"]["template"]["spec"]
+    paths = dict.fromkeys(path for file in expired for path in _with_key(evidence, file))
+    sources = [secret_key_of(spec, evidence.container, path) for path in paths]
+    is_reread = not any(file.is_authority for file in expired) and not any(
+        source and source.by_sub_path for source in sources
+    )
+    afterwards = REREAD if is_reread else NOT_REREAD
+    if not all(sources):
+        return WayOut(sentence=f"renew {', '.join(paths)}, which are not all in a Secret")
+    keys: dict[str, list[str]] = defaultdict(list)
+    for source in filter(None, sources):
+        keys[source.secret].append(source.key)
+    commands = []
+    for secret, names in keys.items():
+        files = [f"--from-file={name}={secret}/{name}" for name in dict.fromkeys(names)]
+        data = kubectl(evidence.namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
+        patch = kubectl(
+            evidence.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
+        )
+        commands.append(f"{data} -o json | {patch}")
+    wanted = dict.fromkeys(
+        shlex.quote(f"{secret}/{name}") for secret, names in keys.items() for name in names
+    )
+    sentence = (
+        "if a controller issues these certificates, have it renew them. Otherwise issue them again for the same names"
+        f" and by the same authority, save them as {', '.join(wanted)}, and store them"
+    )
+    return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
+
+
+def _with_key(evidence: Evidence, file: CertificateFile) -> list[str]:
+    """Return the path of a certificate and, if it has a private key in the pod, the path of that key."""
+    container, access = evidence.container, evidence.etcdctl
+    pairs = [(option(container, cert), option(container, key)) for cert, key in KEY_OPTIONS.items()]
+    pairs += [(access.cert, access.key)] if access else []
+    keys = {
+        expand(cert, container, file.pod, evidence.namespace): expand(
+            key, container, file.pod, evidence.namespace
+        )
+        for cert, key in pairs
+        if cert and key
+    }
+    return [file.path, keys[file.path]] if file.path in keys else [file.path]

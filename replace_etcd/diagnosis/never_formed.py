@@ -1,0 +1,107 @@
+"""Recognises a cluster whose members have never elected a leader, and says what keeps them from it. Does no I/O.
+
+Such a cluster has no quorum, but no data to restore either. Every member must show that it has no data, because these
+remedies would be wrong for a cluster that has some.
+"""
+
+import re
+
+from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
+from replace_etcd.diagnosis.pod import seconds_running
+from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, is_ready, option
+from replace_etcd.models.etcd_diagnosis import MemberDiagnosis
+from replace_etcd.models.way_out import WayOut
+
+NEVER_FORMED = (
+    "The cluster has never formed: no member has data, and none has ever followed a leader. If it did hold data, every"
+    " member has lost its copy: see docs/restore.md."
+)
+BLOCKING_PROBES = ("readinessProbe", "startupProbe")
+_ELECTION = re.compile(r"\[logterm: (\d+), index: \d+\] sent Msg(?:Pre)?Vote request")
+"""The entries of the bootstrap have term 1, and the first leader appends an entry of a higher term."""
+_WITHOUT_DATA = '"member-initialized":false'
+_HAS_SERVED = re.compile(r"elected leader|became leader|ready to serve client requests")
+_NOT_RESOLVED = re.compile(r"no such host|failed to resolve")
+
+
+def has_no_history(member: MemberEvidence) -> bool:
+    """Whether the evidence shows that the member holds nothing that a leader has sent."""
+    if member.never_had_volume:
+        return True
+    log = member.logs.current
+    if member.status or _HAS_SERVED.search(member.logs.previous + log):
+        return False
+    terms = set(_ELECTION.findall(log))
+    return terms == {"1"} if terms else _WITHOUT_DATA in log and not member.is_running
+
+
+def way_to_form(evidence: Evidence, failed: list[MemberDiagnosis]) -> WayOut:
+    """Return the remedy for the first obstacle; the next diagnosis shows any further obstacle."""
+    stateful_set, spec = evidence.stateful_set, evidence.stateful_set["spec"]
+    started = [member for member in evidence.members if member.logs.current]
+    if started and option(evidence.container, FLAG.lstrip("-")) == "existing":
+        sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
+        return _with_restart(sentence, _flag_to_new(evidence), evidence)
+    is_ordered = spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady"
+    waits_for_pods = is_ordered and any(member.pod is None for member in evidence.members)
+    probes = [name for name in BLOCKING_PROBES if evidence.container.get(name)]
+    if waits_for_pods and any(_fails_probes(member, probes, evidence) for member in started):
+        sentence = (
+            "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: remove"
+            f" the {' and the '.join(probes)} until the cluster has formed"
+        )
+        edit = kubectl.edit_container(stateful_set, evidence.container["name"], **dict.fromkeys(probes))
+        return _with_restart(sentence, [edit], evidence)
+    is_unresolved = any(_NOT_RESOLVED.search(member.logs.recent or member.logs.current) for member in started)
+    if is_unresolved and spec.get("serviceName") and not any(is_ready(each.pod) for each in evidence.members):
+        publish = {"spec": {"publishNotReadyAddresses": True}}
+        return WayOut(
+            sentence="the members cannot resolve each other's names: the headless Service must exist, and publish"
+            " pods that are not Ready",
+            commands=[kubectl.patch(evidence.namespace, "service", spec["serviceName"], publish)],
+            afterwards="if it does already, compare --initial-cluster with the names of the pods and the Service",
+        )
+    pods = {member.name for member in evidence.members if member.pod}
+    own = [
+        member.way_out for member in sorted(failed, key=lambda each: each.pod not in pods) if member.way_out
+    ]
+    return (
+        own[0]
+        if own
+        else WayOut(sentence="make the members reach each other at the URLs in --initial-cluster")
+    )
+
+
+def _fails_probes(member: MemberEvidence, probes: list[str], evidence: Evidence) -> bool:
+    """Whether the pod is not Ready although each probe has had its turn."""
+    turns = [
+        evidence.container[name].get("initialDelaySeconds", 0)
+        + evidence.container[name].get("periodSeconds", 10)
+        for name in probes
+    ]
+    has_run = member.is_running and seconds_running(member, evidence.now) > sum(turns)
+    return bool(probes) and has_run and not is_ready(member.pod)
+
+
+def _flag_to_new(evidence: Evidence) -> list[str]:
+    """Return the commands that set the flag: a patch if its text is unambiguous, otherwise an edit by hand."""
+    stateful_set = evidence.stateful_set
+    try:
+        flag = find_flag(stateful_set["spec"]["template"]["spec"], evidence.container["name"])
+    except NotFound:
+        return kubectl.edit_by_hand(stateful_set)
+    if flag.original.count("existing") != 1:
+        return kubectl.edit_by_hand(stateful_set)
+    test = {"op": "test", "path": flag.path, "value": flag.original}
+    change = {"op": "replace", "path": flag.path, "value": flag.original.replace("existing", "new")}
+    return [kubectl.edit_template(stateful_set, [test, change])]
+
+
+def _with_restart(sentence: str, edit: list[str], evidence: Evidence) -> WayOut:
+    """Deleting the pods is safe here, because no member has data or a vote that counts."""
+    pods = [member.name for member in evidence.members if member.pod]
+    restart = kubectl.kubectl(evidence.namespace, "delete", "pod", *pods)
+    return WayOut(
+        sentence=sentence, commands=[*edit, restart], afterwards=kubectl.afterwards(evidence.stateful_set)
+    )

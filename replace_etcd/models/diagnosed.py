@@ -1,0 +1,61 @@
+"""The result of `replace-etcd diagnose`, which `--json` prints. Programs read it, so fields are only ever added."""
+
+from datetime import datetime
+from enum import StrEnum
+
+from replace_etcd.models import Message
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.survey import Health, Replacement
+from replace_etcd.models.way_out import WayOut
+
+
+class State(StrEnum):
+    """The state of one etcd cluster, the most urgent first."""
+
+    UNHEALTHY = "unhealthy"
+    UNKNOWN = "unknown"
+    """The members could not be asked, even if their pods are Ready."""
+    HEALTHY = "healthy"
+    STOPPED = "stopped"
+    """The StatefulSet is scaled to 0."""
+
+
+class DiagnosedMember(Message):
+    """One member, by its pod. The fields from `role` on are empty unless the member has reported its status."""
+
+    pod: str
+    node: str = ""
+    health: Health
+    role: str = ""
+    """`leader`, `follower`, `learner`, or `no leader`."""
+    version: str = ""
+    database_bytes: int | None = None
+
+
+class DiagnosedEtcd(Message):
+    """The etcd of one StatefulSet: its members, what is wrong, and what to do next."""
+
+    namespace: str
+    name: str
+    state: State
+    summary: str
+    members: list[DiagnosedMember]
+    replacement: Replacement
+    diagnosis: EtcdDiagnosis | None = None
+    next: WayOut | None = None
+    """None if nothing has to be done."""
+
+
+class Diagnosed(Message):
+    """All etcd clusters that were found, the most endangered first."""
+
+    etcds: list[DiagnosedEtcd]
+    not_seen: list[str] = []
+    """Why a cluster may be missing from `etcds`."""
+    not_read: list[str] = []
+    """Evidence that could not be read."""
+    made_at: datetime
+
+    def having(self, state: State) -> list[DiagnosedEtcd]:
+        """Return the clusters in this state."""
+        return [each for each in self.etcds if each.state is state]

@@ -1,0 +1,67 @@
+"""Finds the etcd clusters of an admin cluster, lists their pods and nodes once, and diagnoses each cluster.
+
+`survey` runs this in a worker, and `diagnose` in the command's own process, so the two cannot disagree.
+"""
+
+from dataclasses import dataclass
+
+from replace_etcd.cluster import Object
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.kubernetes.pods.member_pods import (
+    claim_names,
+    find_lost_nodes,
+    pod_names,
+    read_member_pods,
+    read_ready_nodes,
+)
+from replace_etcd.runtime.gather import gather
+from replace_etcd.survey.hosted_etcds import find_etcds, some_of
+from replace_etcd.survey.many_etcds import EtcdSurvey, ExaminedEtcd
+from replace_etcd.toolbox import Toolbox
+
+GRANT_PODS = "grant the worker list of pods"
+GRANT_LOGS = "grant the worker get of pods/log, or the causes of crashes stay unknown"
+NO_NODES = "nodes may not be listed, so a dead one is noticed late: grant the worker list of nodes"
+FEW_ETCDS = 10
+"""Up to this many clusters, `diagnose` compares the data of each. That reads every database in full."""
+DIAGNOSE_SECONDS, SECONDS_FOR_EACH = 60.0, 0.05
+"""The time limit of `diagnose`. It is longer than a survey's, because a late answer helps a person more than none."""
+
+
+@dataclass(frozen=True)
+class AllEtcds:
+    """The etcd clusters that were found, and messages about missing permissions."""
+
+    etcds: list[ExaminedEtcd]
+    not_seen: list[str]
+    """The permissions without which a cluster may have been missed."""
+    not_read: list[str]
+    """The permissions without which the evidence is less complete."""
+
+
+async def examine_all(tools: Toolbox, namespace: str | None, *, trusts_ready: bool = True) -> AllEtcds:
+    """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health."""
+    found, not_seen = await find_etcds(tools, namespace)
+    members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in pod_names(stateful_set)]
+    containers = {(etcd.namespace, pod): etcd.container for etcd, _, pod in members}
+    selectors = {_selector(stateful_set) for _, stateful_set in found}
+    pods, nodes = await gather(read_member_pods(tools, containers, selectors), read_ready_nodes(tools))
+    if pods.forbidden:
+        not_seen.append(f"no pod may be read in {some_of(pods.forbidden)}: {GRANT_PODS}")
+    not_read = [NO_NODES] if nodes is None else []
+    claims = {(etcd.namespace, pod): claim_names(stateful_set, pod) for etcd, stateful_set, pod in members}
+    pods = await find_lost_nodes(tools, pods, claims, nodes or {})
+    seconds = None if trusts_ready else DIAGNOSE_SECONDS + SECONDS_FOR_EACH * len(found)
+    survey = EtcdSurvey(tools.settings, EtcdClient(tools), pods, nodes, tools, seconds=seconds)
+    thoroughly = namespace is not None or (not trusts_ready and len(found) <= FEW_ETCDS)
+    etcds = await gather(
+        *(survey.examine(*each, thoroughly=thoroughly, trusts_ready=trusts_ready) for each in found)
+    )
+    if survey.without_logs:
+        not_read.append(f"no log may be read in {some_of(survey.without_logs)}: {GRANT_LOGS}")
+    return AllEtcds(list(etcds), not_seen, not_read)
+
+
+def _selector(stateful_set: Object) -> str:
+    labels = stateful_set["spec"]["selector"].get("matchLabels") or {}
+    return ",".join(f"{name}={value}" for name, value in sorted(labels.items()))

@@ -1,0 +1,177 @@
+"""Runs the survey for `replace-etcd diagnose`: in the command's process, with the person's kubeconfig. Only reads."""
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import cast
+
+from replace_etcd.cluster import CONFIG_MAP, STATEFUL_SET, Object
+from replace_etcd.diagnosis.evidence import Evidence
+from replace_etcd.diagnosis.quoting import quoted, without_passwords
+from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
+from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
+from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
+from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.near import did_you_mean
+from replace_etcd.models.record import Record
+from replace_etcd.models.survey import SurveyedMember
+from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.token_bucket import TokenBucket
+from replace_etcd.settings import Settings
+from replace_etcd.survey.all_etcds import examine_all
+from replace_etcd.survey.conclusions import urgency_key
+from replace_etcd.survey.hosted_etcds import some_of
+from replace_etcd.survey.many_etcds import ExaminedEtcd
+from replace_etcd.survey.next_step import next_step
+from replace_etcd.survey.ticket import evidence_for_ticket
+from replace_etcd.temporal.runs import ReplacementRuns
+from replace_etcd.toolbox import TemporalIdentity, Toolbox
+
+FOR_A_PERSON = {"grant the worker ": "you need ", "this worker's ": "your ", "the worker's ": "your "}
+"""The survey's messages are written for a worker's identity."""
+
+
+class NoKubeconfig(Exception):
+    """The kubeconfig cannot be used; the message says why."""
+
+
+@dataclass(frozen=True)
+class DirectSurvey:
+    """The result, and the evidence for each of its clusters, in the same order."""
+
+    result: Diagnosed
+    evidence: list[Evidence | None]
+
+    def for_ticket(self) -> Object:
+        """Return the result with its evidence, without secrets."""
+        document = self.result.model_dump(mode="json")
+        pairs = zip(document["etcds"], self.evidence, strict=True)
+        return {**document, "etcds": [evidence_for_ticket(*pair) for pair in pairs]}
+
+
+async def survey_directly(kubeconfig: str | None, settings: Settings, namespace: str | None) -> DirectSurvey:
+    """Diagnose the etcd clusters of a namespace, or of all. An error of the API server ends up in `not_seen`."""
+    try:
+        cluster = await connect(
+            kubeconfig or default_kubeconfig(),
+            settings.context,
+            TokenBucket(settings.api_qps, settings.api_burst),
+        )
+    except ConfigException as error:
+        raise NoKubeconfig(_for_a_person(str(error))) from None
+    no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing
+    try:
+        return await _survey(Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs), namespace)
+    except ReplacementError as error:
+        not_seen = [_for_a_person(f"the cluster could not be read: {error}")]
+        return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
+    finally:
+        await cluster.close()
+
+
+async def _survey(tools: Toolbox, namespace: str | None) -> DirectSurvey:
+    found = await examine_all(tools, namespace, trusts_ready=False)
+    not_seen = found.not_seen or ([] if found.etcds else [await _why_none(tools, namespace)])
+    namespaces = [each.etcd.namespace for each in found.etcds]
+    etcds = sorted(
+        found.etcds, key=lambda each: (list(State).index(_state(each)), urgency_key(each.surveyed))
+    )
+    diagnosed = await gather(
+        *(_diagnosed(tools, each, has_neighbours=namespaces.count(each.etcd.namespace) > 1) for each in etcds)
+    )
+    result = Diagnosed(
+        etcds=list(diagnosed),
+        not_seen=[_for_a_person(each) for each in not_seen],
+        not_read=[_for_a_person(each) for each in found.not_read],
+        made_at=datetime.now(UTC),
+    )
+    return DirectSurvey(result, [each.evidence for each in etcds])
+
+
+def _state(found: ExaminedEtcd) -> State:
+    if not found.surveyed.members:
+        return State.STOPPED
+    if found.evidence is None or found.diagnosis is None or found.diagnosis.cure is Cure.UNKNOWN:
+        return State.UNKNOWN
+    if found.diagnosis.cure is not Cure.NONE_NEEDED:
+        return State.UNHEALTHY
+    statuses = found.evidence.statuses.values()
+    is_proved = statuses and all(each.is_healthy_voter for each in statuses) and not found.refusals
+    return State.HEALTHY if is_proved else State.UNKNOWN
+
+
+async def _diagnosed(tools: Toolbox, found: ExaminedEtcd, *, has_neighbours: bool) -> DiagnosedEtcd:
+    surveyed, state, step = found.surveyed, _state(found), None
+    statuses = found.evidence.statuses if found.evidence else {}
+    if state in (State.UNHEALTHY, State.UNKNOWN):
+        step = next_step(found, await _record(tools, found), has_neighbours=has_neighbours)
+        step = step.model_copy(update={"sentence": _for_a_person(step.sentence)})
+    return DiagnosedEtcd(
+        namespace=surveyed.namespace,
+        name=surveyed.name,
+        state=state,
+        summary=_summary(found, state),
+        members=[_member(each, statuses.get(each.pod)) for each in surveyed.members],
+        replacement=surveyed.replacement,
+        diagnosis=surveyed.diagnosis,
+        next=step,
+    )
+
+
+def _summary(found: ExaminedEtcd, state: State) -> str:
+    if state is State.STOPPED:
+        return "The StatefulSet is scaled to 0."
+    if found.evidence is None or found.diagnosis is None:
+        return "The pods may not be read."
+    if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
+        return "All pods are Ready, and a member reports a leader and no alarm."
+    if state is State.HEALTHY or found.diagnosis.cure is not Cure.NONE_NEEDED:
+        return found.diagnosis.summary
+    errors = [error for each in found.evidence.statuses.values() for error in each.errors]
+    said = next(map(quoted, [*errors, *found.refusals]), "no answer within the time limit")
+    return f"All pods are Ready, but etcd has not confirmed its health ({said})."
+
+
+def _member(member: SurveyedMember, status: MemberStatus | None) -> DiagnosedMember:
+    if status is None:
+        return DiagnosedMember(pod=member.pod, node=member.node, health=member.health)
+    role = {status.member_id: "leader", NOBODY: "no leader"}.get(status.leader_id, "follower")
+    return DiagnosedMember(
+        pod=member.pod,
+        node=member.node,
+        health=member.health,
+        role="learner" if status.learner else role,
+        version=status.version,
+        database_bytes=status.db_size,
+    )
+
+
+async def _record(tools: Toolbox, found: ExaminedEtcd) -> Record | None:
+    """Return the record of an unfinished replacement in this cluster, if there is one that can be read."""
+    try:
+        config_map = await tools.cluster.get(CONFIG_MAP, tools.settings.record, found.etcd.namespace)
+        record = Record.from_data(config_map["data"]) if config_map else None
+    except (Forbidden, KeyError, ValueError):  # the preflight of `plan` and `start` reports both cases
+        return None
+    return record if record and any(each.pod == record.replica for each in found.surveyed.members) else None
+
+
+async def _why_none(tools: Toolbox, namespace: str | None) -> str:
+    """Say that no etcd was found, and in which other namespaces there is one."""
+    if namespace is None:
+        return "no StatefulSet in this cluster runs etcd"
+    none = f"no StatefulSet in namespace {namespace} runs etcd"
+    try:
+        pages = tools.cluster.pages(STATEFUL_SET)
+        others = {each["metadata"]["namespace"] async for page in pages for each in page if read_etcd(each)}
+    except Forbidden:
+        return none
+    return none + (did_you_mean(namespace, others) or (f"; etcd runs in {some_of(others)}" if others else ""))
+
+
+def _for_a_person(text: str) -> str:
+    for old, new in FOR_A_PERSON.items():
+        text = text.replace(old, new)
+    return without_passwords(text)

@@ -1,0 +1,132 @@
+"""The evidence about an etcd cluster as a document for a ticket, without secrets. Does no I/O.
+
+The document copies only the fields that are named here: no variables, command lines or annotations, and of a log only
+the messages of etcd itself. A message may still quote a secret, so every text is searched for secrets, too.
+"""
+
+import re
+from typing import Any
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.etcd_log import own_lines
+from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
+from replace_etcd.diagnosis.quoting import passwords_in, quoted, without_passwords
+from replace_etcd.kubernetes.shapes.pod_template import option
+
+LOG_LINES = 40
+SHORTEST_SECRET = 4
+OPTIONS = (
+    *("name", "data-dir", "wal-dir", "initial-cluster", "initial-cluster-state", "force-new-cluster"),
+    *("initial-advertise-peer-urls", "advertise-client-urls", "listen-peer-urls", "listen-client-urls"),
+    *("quota-backend-bytes", "auto-compaction-mode", "auto-compaction-retention", "snapshot-count"),
+    *("heartbeat-interval", "election-timeout", "cert-file", "peer-cert-file", "client-cert-auth"),
+)
+_LEVEL = re.compile(r"(?:debug|info|warn|error|fatal|panic): ")
+_CLUSTER_TOKEN = re.compile(r"(?i)cluster.token=")
+"""The name of the cluster, and often that of the StatefulSet."""
+_SECRET_NAME = re.compile(r"(?i)pass|pwd|secret|(?<!cluster.)token|credential|key(?!.file)")
+
+
+def evidence_for_ticket(diagnosed: Object, evidence: Evidence | None) -> Object:
+    """Return the diagnosis of one cluster together with its evidence."""
+    if evidence is None:
+        return dict(_hidden(diagnosed, []))
+    spec, majority = evidence.stateful_set["spec"], evidence.majority
+    details = {
+        "stateful_set": _only(spec, "replicas", "podManagementPolicy", "updateStrategy", "serviceName"),
+        "image": evidence.container.get("image"),
+        "resources": evidence.container.get("resources"),
+        "options": {name: value for name in OPTIONS if (value := option(evidence.container, name))},
+        "member_list": majority.members and [each.model_dump() for each in majority.members],
+        "alarms": majority.alarms and [each.model_dump() for each in majority.alarms],
+        "hashes": {pod: each.model_dump() for pod, each in (majority.hashes or {}).items()},
+        "certificates": [
+            {"pod": each.pod, "path": each.path, **each.certificate.model_dump(mode="json")}
+            for each in evidence.certificates
+        ],
+        "members": [_member(each) for each in evidence.members],
+    }
+    return dict(_hidden({**_without_scripts_output(diagnosed), "evidence": details}, _secrets(evidence)))
+
+
+def _member(member: MemberEvidence) -> Object:
+    status = (member.pod or {}).get("status") or {}
+    container = member.container_status
+    states = {
+        name: {
+            kind: _only(state, "reason", "exitCode", "startedAt", "finishedAt")
+            for kind, state in states.items()
+        }
+        for name in ("state", "lastState")
+        if (states := container.get(name))
+    }
+    return {
+        "pod": member.name,
+        "status": member.status and member.status.model_dump(),
+        "error": member.answer.words if member.answer else "",
+        "node": member.node and vars(member.node),
+        "conditions": [
+            _only(each, "type", "status", "reason", "message") for each in status.get("conditions") or []
+        ],
+        "container": _only(container, "image", "restartCount") | states,
+        "claims": [
+            {"name": each["metadata"]["name"], **_only(each.get("status") or {}, "phase", "capacity")}
+            for each in member.claims
+        ],
+        "events": [_only(each, "reason", "message", "count", "lastTimestamp") for each in member.events],
+        "log": own_lines(member.logs.current, LOG_LINES),
+        "previous_log": own_lines(member.logs.previous, LOG_LINES),
+        "log_not_read": member.logs.unread,
+    }
+
+
+def _without_scripts_output(diagnosed: Object) -> Object:
+    """Leave out the log lines of the diagnosis, and its quotes of a start script, which can print anything."""
+    failed = (diagnosed["diagnosis"] or {}).get("failed") or []
+    if not failed:
+        return diagnosed
+    quotes = [quoted(line) for each in failed for line in each["log"] if not _LEVEL.match(line)]
+    diagnosis = {**diagnosed["diagnosis"], "failed": [{**each, "log": []} for each in failed]}
+    return dict(_hidden({**diagnosed, "diagnosis": diagnosis}, quotes))
+
+
+def _secrets(evidence: Evidence) -> list[str]:
+    """Return the secrets that the manifests show, longest first, in case a message quotes one without its name."""
+    template = evidence.stateful_set["spec"]["template"]
+    pods = [template, *(member.pod for member in evidence.members if member.pod)]
+    containers = [evidence.container]
+    containers += [
+        each
+        for pod in pods
+        for kind in ("containers", "initContainers")
+        for each in pod["spec"].get(kind) or []
+    ]
+    named = [
+        (each["name"], each.get("value") or "")
+        for container in containers
+        for each in container.get("env") or []
+    ]
+    for owner in (evidence.stateful_set, *pods):
+        named += ((owner.get("metadata") or {}).get("annotations") or {}).items()
+    lines = [f"{name}={value}" for name, value in named if not value.startswith("{")]
+    lines += [" ".join([*each.get("command", []), *each.get("args", [])]) for each in containers]
+    found = {value for name, value in named if _SECRET_NAME.search(name)}
+    found |= {each for line in lines for each in passwords_in(_CLUSTER_TOKEN.sub("", line))}
+    literal = [each for each in found if len(each) >= SHORTEST_SECRET and not each.startswith(("/", "$"))]
+    return sorted(literal, key=len, reverse=True)
+
+
+def _hidden(value: Any, secrets: list[str]) -> Any:
+    if isinstance(value, dict):
+        return {name: _hidden(each, secrets) for name, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_hidden(each, secrets) for each in value]
+    if not isinstance(value, str):
+        return value
+    for secret in secrets:
+        value = value.replace(secret, "***")
+    return without_passwords(value)
+
+
+def _only(found: Object, *names: str) -> Object:
+    return {name: found[name] for name in names if name in found}

@@ -1,0 +1,225 @@
+"""`diagnose` on real etcd: what it says, that `survey` and `plan` say the same, and that its commands help."""
+
+import json
+import shlex
+import shutil
+import time
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities.etcd_health import SurveyActivities
+from benchmarks import audit
+from lab.binaries import etcd_assets
+from lab.fixture.names import NAMESPACE, REPLICAS, SECRET
+from lab.options import LabOptions
+from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.survey import many_etcds
+from tests.support.activity_harness import ActivityHarness
+from tests.support.backends.lab import lab_backend
+from tests.support.diagnosing import ETCDCTL, OwnEtcd, diagnose, diagnosed_when, has_problem, is_healthy
+from tests.support.lab.kubectl import KubectlError
+from tests.support.product import product_in_lab
+from tests.support.way_out import carries_out, paste
+
+pytestmark = pytest.mark.needs("namespaces")
+SLOW = pytest.mark.needs("time", "kubectl")
+QUESTIONS = {"endpoint status", "endpoint hashkv", "member list", "alarm list"}
+QUOTA = 4 * 2**20
+
+
+@pytest.fixture(autouse=True)
+def patient_survey(monkeypatch):
+    monkeypatch.setattr(many_etcds, "ALL_ANSWERS_SECONDS", 120.0)
+
+
+async def assert_all_agree(backend, etcd):
+    """The plan refuses with the same diagnosis, and the survey of all namespaces finds no replacement possible."""
+    harness = ActivityHarness.in_lab(backend)
+    plan = await harness.plan(user_cluster=etcd["namespace"])
+    assert plan.target is None
+    assert plan.diagnosis.problem == etcd["diagnosis"]["problem"], plan.refusals
+    assert "quorum is lost" not in str(plan.refusals)
+    request = SurveyRequest(user_cluster=etcd["namespace"])
+    (surveyed,) = (
+        await ActivityEnvironment().run(SurveyActivities(harness.tools).survey_etcd, request)
+    ).etcds
+    assert (surveyed.replacement, surveyed.diagnosis.problem) == ("refused", plan.diagnosis.problem)
+
+
+@carries_out("survey.next_step.after_lost_quorum")
+async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
+    log = tmp_path / "audit.log"
+    async with lab_backend(LabOptions(kubernetes="simulated", audit_log=log)) as backend:
+        kubeconfig, began = backend.lab.kubeconfig, time.time()
+        (tmp_path / ".kube").mkdir()
+        (tmp_path / ".kube/config").symlink_to(kubeconfig)
+        code, output, errors = await diagnose("", HOME=str(tmp_path), PYTHONPROFILEIMPORTTIME="1")
+        assert (code, output.splitlines()[-1]) == (0, "All three members are healthy."), errors
+        assert [line.split()[3] for line in output.splitlines()[2:5]].count("leader") == 1
+        assert "replace_etcd.survey.direct" in errors
+        assert "temporalio" not in errors
+
+        code, output, errors = await diagnose(kubeconfig, "--user-cluster", "user-clustr-1")
+        assert (code, output) == (3, "")
+        assert f"did you mean {NAMESPACE}?" in errors
+
+        await backend.lab.destroy(REPLICAS[1], "corrupt-wal")
+        await diagnosed_when(
+            kubeconfig,
+            NAMESPACE,
+            lambda etcd: etcd["replacement"] == "possible" and "damaged" in etcd["summary"],
+        )
+        code, output, _ = await diagnose(kubeconfig)
+        assert code == 1
+        assert output.splitlines()[-1] == f"  replace-etcd start --user-cluster {NAMESPACE}"
+
+        await backend.lab.destroy(REPLICAS[2], "corrupt-wal")
+        etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "restore")
+        (command,) = etcd["next"]["commands"]
+        await paste([f"cd {tmp_path}; {command}; [ $? = 1 ]"], kubeconfig, tmp_path)
+        (reported,) = json.loads((tmp_path / "etcd-report.json").read_text())["etcds"]
+        assert "crc mismatch" in str(reported["evidence"]["members"][1])
+
+    requests = audit.requests(log, "replace-etcd", began, time.time())
+    assert {each.verb for each in requests if not each.command} == {"get", "list"}
+    commands = [
+        [word for word in each.command if not word.startswith("--")] for each in requests if each.command
+    ]
+    assert {" ".join(each[1:3]) for each in commands if each[0] != "cat"} == QUESTIONS
+
+
+@SLOW
+@carries_out("survey.next_step.next_step")
+async def test_the_next_command_replaces_the_member(tmp_path):
+    async with product_in_lab(LabOptions(), tmp_path) as product:
+        kubeconfig = product.lab.kubeconfig
+        await product.destroy(REPLICAS[1], "corrupt-wal")
+        etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "possible")
+        (command,) = etcd["next"]["commands"]
+        code, *said = await product.run_cli(*shlex.split(command)[1:], "--watch")
+        assert code == 0, said
+        await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
+
+
+async def fill(own, key):
+    """Write until the quota is exceeded; `$i` in the key counts."""
+    put = f'{shlex.join(ETCDCTL)} put "{key}"'
+    script = f"i=0; while head -c 150000 /dev/zero | tr '\\0' x | {put}; do i=$((i+1)); done 2>&1"
+    assert "database space exceeded" in await own.kubectl("exec", REPLICAS[0], "--", "sh", "-c", script)
+
+
+async def fill_with_live_data(own):
+    """A defragmentation frees the pages that the writes have left, so it takes a few rounds."""
+    for turn in range(9):
+        await fill(own, f"/registry/events/{turn}-$i")
+        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
+
+
+@pytest.mark.needs("minutes", "kubectl")
+@pytest.mark.parametrize(
+    "release",
+    ["", *(pytest.param(each, marks=pytest.mark.needs("time", f"etcd-{each}")) for each in ("3.5", "3.6"))],
+)
+@carries_out("diagnosis.alarms.way_to_free_space")
+async def test_a_full_database(tmp_path, release):
+    folders = [each for each in etcd_assets() if each.name.startswith(release)]
+    async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:
+        own = OwnEtcd(backend, "full", tmp_path)
+        own.set_flag("quota-backend-bytes", QUOTA)
+        await own.create()
+        await own.when(
+            lambda etcd: is_healthy(etcd) and all(each["health"] == "ready" for each in etcd["members"])
+        )
+        await own.etcdctl("put", "kept", "value")
+        before = await own.restarts()
+
+        await fill(own, "one-key")
+        etcd = await own.when(has_problem("database_full", "a quota of 4.0 MiB"))
+        await assert_all_agree(backend, etcd)
+        defragmented = [shlex.split(each)[4] for each in etcd["next"]["commands"] if each.endswith(" defrag")]
+        assert sorted(defragmented) == list(REPLICAS)
+        assert [each["role"] for each in etcd["members"] if each["pod"] == defragmented[-1]] == ["leader"]
+        await own.carry_out(etcd)
+        await own.when(is_healthy)
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+
+        with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
+            await fill_with_live_data(own)
+        await own.carry_out(await own.when(has_problem("database_full", "live data fills")))
+        await own.etcdctl("del", "--prefix", "/registry/events/")
+        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
+        await own.etcdctl("put", "again", "value")
+        assert await own.restarts() == before
+
+
+@SLOW
+@carries_out("diagnosis.alarms.way_to_end_corrupt_alarm")
+async def test_alarms_that_no_member_explains(tmp_path):
+    async with lab_backend(LabOptions()) as backend:
+        kubeconfig = backend.lab.kubeconfig
+        for alarm, problem in (("NOSPACE", "database_full"), ("CORRUPT", "corrupt_alarm")):
+            raised = {"action": "ACTIVATE", "alarm": alarm, "memberID": "7"}
+            await backend.lab.call_etcd(REPLICAS[0], "maintenance/alarm", raised)
+            etcd = await diagnosed_when(kubeconfig, NAMESPACE, has_problem(problem))
+            assert f"{alarm} of a former member" in etcd["summary"]
+            await assert_all_agree(backend, etcd)
+            await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
+            await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
+
+
+@SLOW
+@carries_out("diagnosis.expiry._way_to_renew")
+async def test_expired_certificates(tmp_path):
+    """The lab's own nodes update a Secret's files only for a new pod, so the pods are deleted where a kubelet would."""
+    async with lab_backend(LabOptions()) as backend:
+        own = OwnEtcd(backend, "expired", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.etcdctl("put", "kept", "value")
+        await own.kube.replace("secrets", own.secret(own.expired()), own.namespace)
+        await own.kubectl("delete", "pod", *REPLICAS)
+        etcd = await own.when(has_problem("expired_certificate", f"{SECRET}/etcd.crt, {SECRET}/etcd.key"))
+        assert "etcd.crt expired 20" in etcd["summary"]
+        await assert_all_agree(backend, etcd)
+
+        before = await own.kube.get("secrets", SECRET, own.namespace)
+        with pytest.raises(KubectlError):
+            await own.carry_out(etcd)
+        assert await own.kube.get("secrets", SECRET, own.namespace) == before
+
+        (tmp_path / SECRET).mkdir()
+        for file in (own.pair.certificate, own.pair.key):
+            shutil.copy(file, tmp_path / SECRET)
+        await own.carry_out(etcd)
+        await own.kubectl("delete", "pod", *REPLICAS)
+        await own.when(is_healthy)
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+
+
+@SLOW
+@carries_out("diagnosis.never_formed._with_restart")
+async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(tmp_path):
+    async with lab_backend(LabOptions()) as backend:
+        own = OwnEtcd(backend, "ordered", tmp_path)
+        own.set_flag("initial-cluster-state", "existing")
+        own.stateful_set["spec"]["podManagementPolicy"] = "OrderedReady"
+        own.container["readinessProbe"]["httpGet"]["path"] = "/health"
+        await own.create()
+        await own.carry_out(await own.when(has_problem("never_formed", "set --initial-cluster-state to new")))
+        etcd = await own.when(has_problem("never_formed", "remove the readinessProbe"))
+        await assert_all_agree(backend, etcd)
+        await own.carry_out(etcd)
+        await own.when(is_healthy)
+
+
+@SLOW
+@carries_out("diagnosis.never_formed.way_to_form")
+async def test_a_cluster_that_never_formed_for_its_service(tmp_path):
+    async with lab_backend(LabOptions()) as backend:
+        own = OwnEtcd(backend, "new", tmp_path)
+        own.service["spec"]["publishNotReadyAddresses"] = False
+        own.container["readinessProbe"]["httpGet"]["path"] = "/health"
+        await own.create()
+        await own.carry_out(await own.when(has_problem("never_formed", "publish pods that are not Ready")))
+        await own.when(is_healthy)

@@ -1,0 +1,101 @@
+"""The limits of the problems of a whole cluster. tests/e2e/test_diagnose.py produces each with real etcd."""
+
+import pytest
+
+from replace_etcd.diagnosis.evidence import CertificateFile, Evidence, Logs, MajorityView, MemberEvidence
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
+from replace_etcd.models.etcd_diagnosis import Cure, Problem
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.runtime.certificates import Certificate
+from tests.unit.diagnosis.examples import (
+    DAMAGED,
+    NOW,
+    STATEFUL_SET,
+    answering,
+    crashed,
+    line,
+    pod,
+    running,
+    silent,
+)
+
+FULL = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
+
+
+def diagnosed(members, **fields):
+    access = EtcdctlAccess(endpoint="http://127.0.0.1:2379")
+    stateful_set = {**STATEFUL_SET, "spec": {"replicas": 3, "template": {"spec": {}}}}
+    return diagnose(
+        Evidence(stateful_set, members, NOW, container={"name": "etcd"}, etcdctl=access, **fields)
+    )
+
+
+def electing(term):
+    log = line("info", f"a0 [logterm: {term}, index: 3] sent MsgPreVote request to a1 at term {term}")
+    return silent(pod(running()), 0, logs=Logs(log))
+
+
+@pytest.mark.parametrize(
+    ("term", "never_had_volume", "problem"),
+    [(1, True, Problem.NEVER_FORMED), (2, True, None), (1, False, None)],
+)
+def test_a_cluster_has_never_formed_only_if_no_member_can_have_data(term, never_had_volume, problem):
+    missing = [MemberEvidence(f"etcd-{n}", "etcd", None, never_had_volume=never_had_volume) for n in (1, 2)]
+    found = diagnosed([electing(term), *missing])
+    assert (found.problem, found.cure) == (problem, Cure.REPAIR if problem else Cure.RESTORE)
+
+
+@pytest.mark.parametrize(("when", "problem"), [("after", Problem.EXPIRED_CERTIFICATE), ("before", None)])
+def test_without_the_files_etcdctl_shows_an_expired_certificate(when, problem):
+    said = f"x509: certificate has expired or is not yet valid: current time 2026 is {when} 2025"
+    answer = CommandOutcome(error=CommandFailed("etcdctl", 1, said))
+    assert diagnosed([silent(pod(running()), n, answer=answer) for n in range(3)]).problem == problem
+
+
+def test_an_expired_certificate_does_not_hide_that_a_majority_is_damaged():
+    expired = [CertificateFile("etcd-0", "/tls.crt", Certificate(subject="etcd", not_after=NOW))]
+    members = [answering(0, leader_id="0"), crashed(DAMAGED), crashed(DAMAGED, ordinal=2)]
+    assert diagnosed(members, certificates=expired).cure is Cure.RESTORE
+
+
+def test_nothing_is_defragmented_while_a_member_joins():
+    members = [answering(n, db_size=2**31, leader_id="a1") for n in range(3)]
+    commands = diagnosed(members, majority=FULL).way_out.commands
+    assert [each.split()[4] for each in commands if each.endswith("defrag")] == ["etcd-0", "etcd-2", "etcd-1"]
+    members[2] = answering(2, leader_id="a1", learner=True)
+    assert diagnosed(members, majority=FULL).way_out.commands == []
+
+
+def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():
+    members = [answering(n, errors=["memberID:160  alarm:NOSPACE "]) for n in range(3)]
+    assert "NOSPACE of etcd-0" in diagnosed(members).summary
+
+
+@pytest.mark.parametrize(
+    ("volume", "mount", "found"),
+    [
+        ({"secret": {"secretName": "s"}}, {}, ("s", "a.crt", False)),
+        ({"secret": {"secretName": "s"}}, {"mountPath": "/tls/a.crt", "subPath": "b"}, ("s", "b", True)),
+        (
+            {
+                "projected": {
+                    "sources": [
+                        {"secret": {"name": "t"}},
+                        {"secret": {"name": "s", "items": [{"key": "b", "path": "a.crt"}]}},
+                    ]
+                }
+            },
+            {},
+            ("s", "b", False),
+        ),
+        ({"projected": {"sources": [{"secret": {"name": "t"}}, {"secret": {"name": "s"}}]}}, {}, None),
+        ({"hostPath": {"path": "/"}}, {}, None),
+    ],
+)
+def test_the_secret_of_a_file(volume, mount, found):
+    container = {"volumeMounts": [{"name": "v", "mountPath": "/tls", **mount}]}
+    assert secret_key_of({"volumes": [{"name": "v", **volume}]}, container, "/tls/a.crt") == found
