@@ -29,7 +29,7 @@ COMMANDS = {
     "survey": None,
     "plan --user-cluster user-cluster-1": None,
     "start --user-cluster user-cluster-1 --incident INC-77 --watch": None,
-    "status user-cluster-1": (3, 4),
+    "status user-cluster-1": (3, 5),
     "list": None,
     "audit list": None,
     "audit show user-cluster-1": (9, 3),

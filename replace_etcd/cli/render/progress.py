@@ -221,17 +221,22 @@ class ProgressView:
         if progress is None:
             return Text("")
         if not self._workflow_id.startswith(ID_PREFIX):
-            self._spinner.update(text=self._activity_line(progress, self._attempt))
-            return Group(self._spinner, _one_row(phase_line(progress)))
+            return Group(
+                self._spinning(self._activity_line(progress, self._attempt)), _one_row(phase_line(progress))
+            )
         running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
         is_planning = progress.phase is Phase.PREFLIGHT
         state = _waiting(progress) or ("makes a plan for each replica" if is_planning else running)
-        self._spinner.update(text=Text(state, "bold"))
         rows = (
             _one_row(Text(f"  {_user_cluster(workflow_id)}: ").append_text(self._activity_line(*replica)))
             for workflow_id, replica in self._replicas.items()
         )
-        return Group(self._spinner, *rows)
+        return Group(self._spinning(Text(state, "bold")), *rows)
+
+    def _spinning(self, line: Text) -> Text:
+        """The line after a spinner. It is wrapped here, because `Live` must know how many rows it has to erase."""
+        frame = self._spinner.render(time.monotonic())
+        return Text.assemble(str(frame), " ", line, no_wrap=False, overflow="fold")
 
     def _activity_line(self, progress: Progress, attempt: AttemptStatus | None) -> Text:
         line = Text.assemble((_activity(progress), "bold"))
