@@ -50,6 +50,8 @@ def arguments() -> argparse.Namespace:
     diagnosis.add_argument(
         "--size", type=int, default=500, help="number of healthy etcd clusters, at least 2"
     )
+    local = parts.add_parser("local", help="what local mode adds to a replacement")
+    local.add_argument("--runs", type=int, default=10)
     parts.add_parser("report", help="generate the tables and the picture from the stored results")
     return parser.parse_args()
 
@@ -113,6 +115,10 @@ def main() -> int:
         from benchmarks import diagnose  # noqa: PLC0415
 
         diagnose.run(asked.runs, asked.size)
+    elif asked.part == "local":
+        from benchmarks import local  # noqa: PLC0415
+
+        local.run(asked.runs)
     elif asked.part == "report":
         from benchmarks import report  # noqa: PLC0415
 

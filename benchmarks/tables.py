@@ -9,6 +9,7 @@ from pathlib import Path
 from benchmarks.diagnose import Diagnoses
 from benchmarks.fleet import REAL, Fleets
 from benchmarks.history import Histories
+from benchmarks.local import LocalMode
 from benchmarks.models import RESULTS, Machine, Measurement, Replacements, Span, Spread, spread
 from benchmarks.node import DeadNode
 from benchmarks.replacement import NAMES, WAYS
@@ -259,6 +260,17 @@ def diagnoses(result: Diagnoses, known: Machine) -> str:
     return "\n\n".join([table(["", "whole command, s", "runs"], rows), _place(result.machine, known)])
 
 
+def local_mode(result: LocalMode, known: Machine) -> str:
+    """Return the table of what local mode adds."""
+    rows = [
+        ["with a shared worker that already runs", shown(result.shared_seconds)],
+        ["in local mode", shown(result.local_seconds)],
+        ["added", shown(result.added_seconds)],
+    ]
+    heading = ["", f"whole command, s ({result.added_seconds.runs} runs)"]
+    return "\n\n".join([table(heading, rows), _place(result.machine, known)])
+
+
 def _place(found: Machine, known: Machine | None = None) -> str:
     """Describe when and where a result was measured. The hardware is omitted if it equals that of `known`."""
     commit = f", commit `{found.commit}`" if found.commit else ""
@@ -301,6 +313,8 @@ def blocks() -> dict[str, str]:
                 found[file.stem] = history(Histories.model_validate_json(text))
             case "diagnose":
                 found[file.stem] = diagnoses(Diagnoses.model_validate_json(text), main.machine)
+            case "local":
+                found[file.stem] = local_mode(LocalMode.model_validate_json(text), main.machine)
             case "startup":
                 found[file.stem] = startup(Startup.model_validate_json(text), main.machine)
     return found

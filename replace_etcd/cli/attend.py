@@ -39,6 +39,8 @@ ASLEEP_SECONDS = 20.0
 """A longer gap between two polls means that the machine has slept, or that the process was stopped."""
 SETTLE_SECONDS = 3.0
 """How long a parent gets to start its next replacement, before unanswered questions end the command."""
+TIMED_OUT = ("ran out of time", "the worker stopped reporting")
+"""How `workflows.engine.errors` words a timeout."""
 NO_TERMINAL = "there is no terminal to ask in, and --yes was not given"
 
 
@@ -116,9 +118,10 @@ class Attendant:
                 first = await self._after_signal(ending)
 
     def was_cut_short(self, steps: list[Step]) -> bool:
-        """Whether a step has failed that was under way when the worker went away: its time limit kept running."""
+        """Whether a step has timed out that was under way when the worker went away."""
         self._note_sleep()
-        return any(step.error and step.started_at < self._back_at <= step.finished_at for step in steps)
+        timed_out = [step for step in steps if any(words in step.error for words in TIMED_OUT)]
+        return any(step.started_at < self._back_at <= step.finished_at for step in timed_out)
 
     async def stop(self, reason: SignedReason) -> None:
         """Stop every run. Each rolls back if it can, and is finished otherwise."""

@@ -19,7 +19,7 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
-from replace_etcd.kubernetes.client.kubeconfig import read_kubeconfig
+from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_kubeconfig
 from replace_etcd.local import LocalError
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
@@ -148,7 +148,9 @@ async def cluster_and_state(
     settings: Settings,
 ) -> AsyncIterator[tuple[admin_cluster.KubernetesCluster, State]]:
     """Connect to the cluster of the kubeconfig, as kubectl does, and find its state."""
-    paths = os.environ.get("KUBECONFIG") or str(Path.home() / ".kube" / "config")
+    paths = os.environ.get("KUBECONFIG") or default_kubeconfig()
+    if not paths:
+        raise LocalError("there is no ~/.kube/config; name a kubeconfig with --kubeconfig or KUBECONFIG")
     try:
         found = read_kubeconfig(paths)
         entry = found.cluster_of(found.context(settings.context))

@@ -145,6 +145,18 @@ async def test_verdict_follows_the_state_of_the_run_in_temporal(
     assert found.first_run_id == interrupted.run_id
 
 
+async def test_record_of_a_local_run_is_left_alone_and_names_its_holder(interrupted: ActivityHarness) -> None:
+    await write(interrupted, held_by="ann@laptop")
+    interrupted.runs.states[interrupted.run_id] = Chain.UNKNOWN
+    janitor = Janitor(interrupted)
+    found = await janitor.judge()
+    assert (found.verdict, found.reason) == (JanitorAction.UNKNOWN, "held by ann@laptop in local mode")
+    with pytest.raises(LockLost):
+        await janitor.take_over()
+    await janitor.take_over(by_hand="the laptop is lost")
+    assert (await read(interrupted)).held_by == ""
+
+
 async def test_earlier_run_with_the_janitors_own_workflow_id_counts_as_closed(
     interrupted: ActivityHarness,
 ) -> None:

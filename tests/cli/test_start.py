@@ -4,14 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from contextlib import suppress
+from datetime import timedelta
 
 import pytest
+from temporalio.api.taskqueue.v1 import TaskQueue
+from temporalio.api.workflowservice.v1 import PollWorkflowTaskQueueRequest
 from temporalio.client import Client, WorkflowExecutionStatus, WorkflowHandle
+from temporalio.service import RPCError
 
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, DrainedPod
 from replace_etcd.models.steps import PreflightResult
+from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, REFUSING, Script
 from tests.support.terminal import Answer, Terminal, an_older_worker, working
+from tests.support.waiting import until
 
 
 class Caller:
@@ -169,6 +176,35 @@ async def test_missing_worker_is_reported_immediately(caller: Caller) -> None:
     assert answer.json["workflow_id"] == caller.id
     described = await caller.run.describe()
     assert described.run_id == answer.json["run_id"]
+
+
+@pytest.mark.parametrize("had_worker", [False, pytest.param(True, marks=pytest.mark.needs("time"))])
+async def test_plan_that_no_worker_takes_fails_and_leaves_no_run(
+    client: Client, caller: Caller, had_worker: bool
+) -> None:
+    """Temporal still lists a worker that was killed, so the plan is started, and deleted again."""
+    queue = f"gone-{caller.user_cluster}"
+    if had_worker:
+        poll = PollWorkflowTaskQueueRequest(
+            namespace="default", task_queue=TaskQueue(name=queue), identity="x"
+        )
+        with suppress(RPCError):
+            await client.workflow_service.poll_workflow_task_queue(poll, timeout=timedelta(seconds=5))
+        assert await replacements.has_worker(client, queue)
+    answer = await caller.start("--dry-run", REPLACE_ETCD_TASK_QUEUE=queue)
+    assert answer.code == 1
+    assert f"no worker polls the task queue {queue}; start one with: replace-etcd worker" in answer.err
+
+    async def has_no_run() -> bool:
+        return (await client.count_workflows(f"TaskQueue = '{queue}'")).count == 0
+
+    await until(has_no_run, 180)
+
+
+async def test_dry_run_is_a_plan(client: Client, script: Script, caller: Caller) -> None:
+    async with working(client, script):
+        answer = await caller.start("--dry-run", "--json")
+    assert (answer.code, answer.json["outcome"]) == (0, "planned")
 
 
 async def test_worker_of_an_earlier_version_causes_a_warning(client: Client, caller: Caller) -> None:

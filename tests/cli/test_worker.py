@@ -22,6 +22,7 @@ from replace_etcd.temporal.service import register_search_attributes
 from tests.support.command_server import WORKER, program
 from tests.support.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
 from tests.support.lab.control_plane import control_plane, pki
+from tests.support.product import run_cli
 from tests.support.servers import ANOTHER_NAMESPACE
 
 __all__ = ["control_plane", "pki"]
@@ -147,3 +148,9 @@ users: [{name: u, user: {}}]
 contexts: [{name: c, context: {cluster: c, user: u}}]
 current-context: c
 """
+
+
+async def test_the_command_worker_runs_the_worker() -> None:
+    code, _, errors = await run_cli(["worker"], {"REPLACE_ETCD_API_BURST": "0"})
+    assert code == 2
+    assert json.loads(errors)["reason"] == "REPLACE_ETCD_API_BURST: must be at least 1"

@@ -7,7 +7,6 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
-from rich.console import Console
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
 from replace_etcd.cli import attend, completion, connection, invocation, options, requests
@@ -16,6 +15,7 @@ from replace_etcd.cli.follow import report_ending
 from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
+from replace_etcd.cli.render.text import new_console, print_text
 from replace_etcd.models import Input
 from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
 from replace_etcd.temporal import replacements
@@ -122,7 +122,7 @@ async def confirm_node_down(
     fields = {"by": by or login_name(), "reason": reason, "out_of_service": out_of_service}
     code = await send_answer(name, "confirm_node_down", fields)
     if not out_of_service and not invocation.is_local():
-        Console(soft_wrap=True, highlight=False).print(SLOW_DETACH, markup=False)
+        new_console().print(SLOW_DETACH, markup=False)
     return code
 
 
@@ -141,7 +141,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         await _check_can_answer(client, described, user_cluster)
         await _send(client, described, update, argument)
     accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"
-    Console(soft_wrap=True, highlight=False).print(invocation.as_typed(accepted), markup=False)
+    print_text(new_console(), accepted)
     return Exit.OK
 
 
@@ -165,7 +165,7 @@ async def _answer_and_attend(
     session: Session, described: WorkflowExecutionDescription, update: str, argument: Input
 ) -> int:
     """Answer a suspended local run, and attend it to its end, since no other worker would act on the answer."""
-    narrator = Narrator(Console(highlight=False))
+    narrator = Narrator(new_console())
     root = await attend.root_of(session.client, described)
     attendant = attend.Attendant(session, root, narrator, by=login_name() or session.owner)
 

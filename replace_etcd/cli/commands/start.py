@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated, Any
 
+import rich.text
 import typer
 from rich.console import Console
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
@@ -34,6 +35,7 @@ from replace_etcd.cli.render.replacements import (
     print_fleet_started,
     print_started,
 )
+from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.failed_replicas import (
     ID_PREFIX,
     WORKFLOW_TYPE,
@@ -139,7 +141,7 @@ class _Show:
     @property
     def console(self) -> Console:
         """The console for text; with JSON, standard output has only the result."""
-        return Console(stderr=self.as_json, highlight=False)
+        return new_console(stderr=self.as_json)
 
 
 @options.with_temporal_options
@@ -299,9 +301,7 @@ async def _start_locally(request: Request, show: _Show, *, yes: bool) -> int:
         code = await _report(run, request, ending, show)
     if attendant.lacked_terminal:
         again = f"{invocation.program()} {shlex.join([*invocation.words(), '--yes'])}"
-        Console(stderr=True, soft_wrap=True, highlight=False).print(
-            f"to approve without a terminal:\n  {again}", markup=False
-        )
+        new_console(stderr=True).print(rich.text.Text(f"to approve without a terminal:\n  {again}"))
     return code
 
 

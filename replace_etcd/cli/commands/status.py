@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from rich.console import Console
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import attend, completion, connection, invocation, options
+from replace_etcd.cli import attend, completion, connection, options
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import follow_to_exit_code, report_ending
 from replace_etcd.cli.procedures import Changes
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending, print_heading, print_progress, print_steps
+from replace_etcd.cli.render.text import new_console
 from replace_etcd.temporal import replacements, search_attributes
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
@@ -36,7 +36,7 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
             raise CliError(_suspension(described), Exit.INCOMPLETE)
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
-        narrator = Narrator(Console(stderr=as_json, highlight=False), began=described.start_time)
+        narrator = Narrator(new_console(stderr=as_json), began=described.start_time)
         return await follow_to_exit_code(run, narrator, as_json=as_json)
 
 
@@ -69,10 +69,10 @@ def _print_suspended(described: WorkflowExecutionDescription, *, as_json: bool) 
         json_output.print_json(json_output.running_run(described, None, phase, None, has_worker=False))
         print_message(_suspension(described))
         return
-    console = Console(highlight=False, soft_wrap=True)
+    console = new_console()
     print_heading(console, described)
     console.print(f"phase: {phase or 'not started'}", markup=False)
-    console.print(invocation.as_typed(_suspension(described)), markup=False)
+    console.print(_suspension(described), markup=False)
 
 
 def _print_ended(
@@ -81,7 +81,7 @@ def _print_ended(
     if as_json:
         json_output.print_json(json_output.ended_run(described.id, described.run_id, ending))
         return
-    console = Console(highlight=False)
+    console = new_console()
     print_heading(console, described)
     print_steps(console, ending.result.steps if ending.result else [])
     print_ending(console, ending)
@@ -99,7 +99,7 @@ async def _print_running(
             json_output.running_run(described, progress, phase, attempt, has_worker=has_worker)
         )
         return
-    console = Console(highlight=False)
+    console = new_console()
     print_heading(console, described)
     if progress is None:
         console.print(f"phase: {phase or 'not started'}; only a worker can list the steps", markup=False)

@@ -1,0 +1,115 @@
+"""A local run is suspended when its command ends, and only a command that is meant to continues it."""
+
+import signal
+import sys
+import time
+
+import pytest
+
+from replace_etcd.cli.exits import Exit
+from tests.support.local_mode import person
+from tests.support.waiting import until
+from tests.support.way_out import carries_out
+
+pytestmark = pytest.mark.needs("time")
+
+BEFORE, AFTER = "kube-etcd-1/eviction", "member add"
+LIMIT = 45
+WITH_SHORT_LIMIT = """
+import worker
+from replace_etcd.cli.app import kubectl_main
+(step,) = [getattr(kind, "{step}") for kind in worker.STEPS if hasattr(kind, "{step}")]
+object.__setattr__(step.step_options, "total", {seconds})
+kubectl_main()
+"""
+
+
+async def begun(ann, etcd, at, **how):
+    """Start a replacement, and hold it at a request."""
+    held = etcd.hold(at)
+    start = await ann.begins("start", "-n", etcd.namespace, "--yes", **how)
+    await start.reaches(held.arrived)
+    return start, held
+
+
+async def killed(ann, etcd, at):
+    start, held = await begun(ann, etcd, at)
+    await ann.kills(start)
+    held.lose()
+
+
+async def test_after_a_kill_only_start_continues_the_run(ann, etcd):
+    await killed(ann, etcd, AFTER)
+    suspended = await etcd.cluster.read_cluster_state()
+    status = await ann.runs("status", "-n", etcd.namespace)
+    assert "is removed, which cannot be rolled back" in status.text
+    assert f"continue it with:\n  kubectl replace-etcd start -n {etcd.namespace}\n" in status.text
+    await ann.runs("plan", "-n", etcd.namespace, code=None)
+    other = await ann.runs("start", "-n", etcd.namespace, "--new-volume", code=Exit.REFUSED)
+    assert "other options: new_volume" in other.text
+    assert (await etcd.cluster.read_cluster_state()).members == suspended.members
+
+    again = await ann.runs("start", "-n", etcd.namespace)
+    assert f"continuing replace-etcd.{etcd.namespace}" in again.text
+    await etcd.is_replaced()
+
+
+async def test_abort_rolls_a_suspended_run_back(ann, etcd):
+    await killed(ann, etcd, BEFORE)
+    await ann.runs("abort", "-n", etcd.namespace, code=Exit.CANCELLED)
+    await etcd.is_untouched()
+
+
+async def test_ctrl_c_offers_a_rollback_before_the_removal(ann, etcd):
+    start, held = await begun(ann, etcd, BEFORE, terminal=True)
+    start.types("\x03")
+    await start.shows("the failed member is not removed yet")
+    held.lose()
+    await start.answers("Type one of rollback, continue, later:", "rollback")
+    await start.ends(Exit.CANCELLED)
+    await etcd.is_untouched()
+
+
+async def test_ctrl_c_offers_no_rollback_after_the_removal(ann, etcd):
+    start, held = await begun(ann, etcd, AFTER, terminal=True)
+    start.types("\x03")
+    await start.shows("the failed member is removed, which cannot be rolled back")
+    held.lose()
+    await start.shows("Type one of continue, later:")
+    start.types("\x03")
+    await start.ends(128 + signal.SIGINT)
+    assert "abort" not in start.text
+    await ann.runs("start", "-n", etcd.namespace)
+    await etcd.is_replaced()
+
+
+@carries_out("preflight.members.resume._ask_holder")
+async def test_a_second_person_is_told_who_holds_the_record(ann, etcd, backend, tmp_path):
+    await killed(ann, etcd, AFTER)
+    async with person(tmp_path, backend.worker_kubeconfig, "bob") as bob:
+        start = await bob.runs("start", "-n", etcd.namespace, "--yes", code=Exit.REFUSED)
+        assert "ann@" in start.text
+        take_over = ["take-over", etcd.namespace, "--reason", "WHY"]
+        assert f"kubectl replace-etcd {' '.join(take_over)}\n" in start.text
+        await bob.runs(*take_over)
+        await bob.runs("start", "-n", etcd.namespace, "--yes")
+    await etcd.is_replaced()
+
+
+@pytest.mark.parametrize(("at", "step"), [(BEFORE, "evict_failed_pod"), (AFTER, "add_member")])
+async def test_a_run_continues_after_the_time_limit_of_its_step(ann, etcd, at, step):
+    """As after a night with a closed laptop. The first command gives the step a limit that a test can await."""
+    usual, ann.program = (
+        ann.program,
+        [sys.executable, "-c", WITH_SHORT_LIMIT.format(step=step, seconds=LIMIT)],
+    )
+    await killed(ann, etcd, at)
+    ann.program, end = usual, time.time() + LIMIT
+
+    async def has_passed():
+        return time.time() > end
+
+    await until(has_passed, 2 * LIMIT)
+    again = await ann.runs("start", "-n", etcd.namespace, "--yes")
+    assert "time limit passed while the run was suspended" in again.text
+    await etcd.is_replaced()

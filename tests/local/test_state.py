@@ -1,0 +1,90 @@
+"""The state directory of a cluster, and the rule for old snapshots."""
+
+import os
+import stat
+import time
+from dataclasses import dataclass
+
+import pytest
+
+from replace_etcd.errors import Forbidden, Unreachable
+from replace_etcd.local import LocalError
+from replace_etcd.local.server_host import drop_database_of_another_program
+from replace_etcd.local.state import state_of
+
+
+@dataclass
+class Cluster:
+    """Answers the request for the namespace kube-system with a UID, or with an error."""
+
+    answer: str | Exception
+
+    async def get(self, kind, name):
+        if isinstance(self.answer, Exception):
+            raise self.answer
+        return {"metadata": {"uid": self.answer}}
+
+
+@pytest.fixture(autouse=True)
+def own_state(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+
+
+async def test_state_follows_the_cluster_and_not_its_address():
+    state = await state_of(Cluster("one"), "tunnel")
+    assert await state_of(Cluster("one"), "another tunnel") == state
+    assert await state_of(Cluster(Unreachable("down")), "tunnel") == state
+    assert await state_of(Cluster("other"), "tunnel") != state
+    assert stat.S_IMODE(state.directory.stat().st_mode) == 0o700
+
+
+async def test_address_identifies_a_cluster_whose_namespaces_may_not_be_read():
+    forbidden = Cluster(Forbidden(403, "Forbidden", "no"))
+    assert await state_of(forbidden, "a") == await state_of(forbidden, "a") != await state_of(forbidden, "b")
+
+
+async def test_unknown_cluster_that_does_not_answer_gets_no_state():
+    with pytest.raises(LocalError, match="the API server cannot be used: down"):
+        await state_of(Cluster(Unreachable("down")), "a")
+
+
+async def test_only_old_snapshots_of_finished_replacements_are_removed():
+    state = await state_of(Cluster("one"), "a")
+    for name, days in {"finished/old": 7.1, "finished/new": 6.9, "unfinished/old": 400}.items():
+        (file := state.snapshots / name).parent.mkdir(exist_ok=True)
+        file.touch()
+        os.utime(file, (0, time.time() - days * 86400))
+
+    async def is_unfinished(namespace):
+        return namespace == "unfinished"
+
+    assert await state.remove_old_snapshots(is_unfinished) == [state.snapshots / "finished/old"]
+    assert len(list(state.snapshots.glob("*/*"))) == 2
+
+
+async def test_a_queue_is_attended_by_one_command():
+    state = await state_of(Cluster("one"), "a")
+    with state.lock_queue("q"):
+        assert state.is_attended("q")
+        assert state.lock_queue("q") is None
+    assert not state.is_attended("q")
+
+
+async def test_a_new_temporal_gets_a_new_database_once_no_run_is_unfinished(tmp_path, monkeypatch):
+    state, program = await state_of(Cluster("one"), "a"), tmp_path / "temporal"
+    monkeypatch.chdir(state.directory)
+    database = state.directory / "temporal.db"
+
+    def is_kept(version):
+        program.write_text(version)
+        os.utime(program, (0, 0))
+        database.touch()
+        drop_database_of_another_program(str(program))
+        return database.exists()
+
+    is_kept("1")
+    assert is_kept("1")
+    state.lock_queue("q").close()
+    assert is_kept("1.1")
+    state.forget_queue("q")
+    assert not is_kept("1.1")

@@ -1,0 +1,173 @@
+"""From the install to three voters: an ordinary user with an empty home, and the real `kubectl replace-etcd`.
+
+`uv tool install` runs offline, with wheels that are packed from this virtual environment. The summary has the seconds
+from the end of the install.
+"""
+
+import asyncio
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import tomllib
+from contextlib import asynccontextmanager
+from importlib.metadata import distribution
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+import pytest_asyncio
+from packaging.requirements import Requirement
+
+from lab.binaries import control_plane_folder, temporal_program
+from lab.fixture.names import NAMESPACE
+from lab.real_nodes.models import Reset
+from replace_etcd.cli.exits import Exit
+from tests.support.backends.real_nodes import etcd_of, real_nodes_backend
+from tests.support.binaries import beside_python
+from tests.support.local_mode import person
+from tests.support.product import nothing_lost
+
+pytestmark = [
+    pytest.mark.needs("real nodes", "all situations", "git"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
+
+ROOT = Path(__file__).parents[2]
+SOURCES = ("activities", "replace_etcd", "workflows", "lab", "worker.py", "README.md", "pyproject.toml")
+NOBODY = 65534
+USER = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.geteuid() == 0 else {}
+# Root's own interpreter may be in a home that other users cannot read.
+PYTHON = f"/usr/bin/python3.{sys.version_info.minor}" if USER else os.path.realpath(sys.executable)
+COMMIT = ("-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "--quiet", "--message", "x")
+
+
+def pack(name, wheels, packed):
+    """Pack an installed distribution, and all that it requires, into wheels."""
+    found = distribution(name)
+    if found.name not in packed:
+        packed.add(found.name)
+        tag = next(line[5:] for line in found.read_text("WHEEL").splitlines() if line.startswith("Tag: "))
+        tag = tag.replace("py2-", "py3-")
+        with ZipFile(wheels / f"{found.name.replace('-', '_')}-{found.version}-{tag}.whl", "w") as wheel:
+            for file in found.files:
+                if file.parts[0] != ".." and file.suffix != ".pyc":
+                    wheel.write(file.locate(), str(file))
+        pack_requirements(found.requires or [], wheels, packed)
+
+
+def pack_requirements(lines, wheels, packed, extra=""):
+    for requirement in map(Requirement, lines):
+        if requirement.marker is None or requirement.marker.evaluate({"extra": extra}):
+            pack(requirement.name, wheels, packed)
+
+
+def give_to_user(folder):
+    if USER:
+        subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", folder], check=True)
+
+
+@pytest.fixture(scope="module")
+def public():
+    """A folder that every user can read: programs, wheels, and a git repository of the sources."""
+    with tempfile.TemporaryDirectory(prefix="local-") as name:
+        folder = Path(name)
+        folder.chmod(0o755)
+        for each in ("bin", "wheels", "source"):
+            (folder / each).mkdir()
+        for program in (beside_python("uv"), control_plane_folder() / "kubectl", temporal_program()):
+            shutil.copy(program, folder / "bin")
+        source = folder / "source"
+        for each in SOURCES:
+            if (ROOT / each).is_dir():
+                shutil.copytree(ROOT / each, source / each, ignore=shutil.ignore_patterns("__pycache__"))
+            else:
+                shutil.copy(ROOT / each, source)
+        for words in (["init", "--quiet"], ["add", "."], COMMIT):
+            subprocess.run(["git", *words], cwd=source, check=True)
+        build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder]
+        subprocess.run(build, cwd=source, check=True, capture_output=True)
+        give_to_user(source)
+        project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+        wanted = ["hatchling", *project["dependencies"], *project["optional-dependencies"]["local"]]
+        pack_requirements(wanted, folder / "wheels", set())
+        yield folder
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def backend(tmp_path_factory):
+    async with real_nodes_backend(tmp_path_factory.mktemp("lab")) as running:
+        yield running
+
+
+@asynccontextmanager
+async def after_the_install(public, backend, shape, method):
+    """Break a member of a new etcd, then install the product for a new user."""
+    await backend.reset(Reset(options={"shape": shape, "etcd": etcd_of("3.6")} if shape else {}))
+    await backend.lab.start_traffic()
+    await backend.damage(f"{backend.shape.stateful_set}-1")
+    homes = Path(tempfile.mkdtemp(dir=public))
+    async with person(homes, backend.lab.kubeconfig, program=[public / "bin" / "uv"], **USER) as user:
+        await asyncio.to_thread(give_to_user, homes)
+        del user.environment["REPLACE_ETCD_FAILURE_PROBE_SECONDS"]
+        user.environment["PATH"] = f"{user.home}/.local/bin:{public}/bin:/usr/bin:/bin"
+        url = f"git+file://{public}/source" if method == "git" else next(public.glob("*.whl")).as_uri()
+        offline = (
+            "--no-index",
+            "--find-links",
+            public / "wheels",
+            "--python",
+            PYTHON,
+            "--no-python-downloads",
+        )
+        await user.runs("tool", "install", *offline, f"replace-etcd[local] @ {url}")
+        user.program = [public / "bin" / "kubectl", "replace-etcd"]
+        yield user
+
+
+async def has_three_voters(backend, user):
+    await backend.lab.stop_traffic()
+    nothing_lost(await backend.lab.report())
+    assert [member.started and not member.learner for member in await backend.lab.members()] == [True] * 3
+    assert len(list(user.states[0].glob(f"snapshots/{NAMESPACE}/*.db"))) == 1
+
+
+@pytest.mark.parametrize(("shape", "method"), [(None, "wheel"), ("kamaji", "git"), ("bitnami", "wheel")])
+async def test_two_commands_replace_a_member(public, backend, add_to_summary, shape, method):
+    async with after_the_install(public, backend, shape, method) as user:
+        installed = time.monotonic()
+        diagnosis = await user.runs("diagnose", "-A", code=None)
+        diagnosed = time.monotonic() - installed
+        assert diagnosis.code != Exit.OK
+        assert f"kubectl replace-etcd start -n {NAMESPACE}" in diagnosis.text
+
+        start = await user.begins("start", "-n", NAMESPACE, terminal=True)
+        await start.answers("[y/N]", "y")
+        await start.ends(Exit.OK)
+        replaced = time.monotonic() - installed
+        await has_three_voters(backend, user)
+    add_to_summary(
+        f"{shape or 'kubeception'}, from {method}: diagnosis after {diagnosed:.0f} s,"
+        f" three voters after {replaced:.0f} s"
+    )
+
+
+@pytest.mark.parametrize(("is_removed", "method"), [(False, "git"), (True, "wheel")])
+async def test_the_same_command_continues_after_a_kill(public, backend, add_to_summary, is_removed, method):
+    async with after_the_install(public, backend, None, method) as user:
+        installed, old = time.monotonic(), await backend.member_id()
+        command = ("start", "-n", NAMESPACE, "--yes")
+        start = await user.begins(*command)
+        await start.shows("remove_member" if is_removed else "cordon_node")
+        await user.kills(start)
+        assert (old not in [member.id for member in await backend.lab.members()]) == is_removed
+        killed = time.monotonic()
+        assert "continuing" in (await user.runs(*command)).text
+        ended = time.monotonic()
+        await has_three_voters(backend, user)
+    add_to_summary(
+        f"killed {'after' if is_removed else 'before'} the removal, from {method}: three voters"
+        f" {ended - killed:.0f} s after the kill, {ended - installed:.0f} s after the install"
+    )
