@@ -22,7 +22,11 @@ from replace_etcd.preflight.pods.placement import check_readiness, look_elsewher
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_claims, way_to_new_claim
-from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_plain_start, check_pod_volume
+from replace_etcd.preflight.storage.pod_volume import (
+    check_failed_node,
+    check_pod_adds_itself,
+    check_pod_volume,
+)
 
 
 async def check_node(state: PreflightState) -> None:
@@ -38,11 +42,11 @@ async def check_node(state: PreflightState) -> None:
     elif state.node and not state.node_ready and state.replica not in state.statuses:
         await run_check(state, look_elsewhere)
     if state.findings.may_go_on and not (state.resume and state.resume.step is Phase.RESTORING):
-        await run_check(
-            state, check_joining, check_image_scripts, check_plain_start, check_new_pod, check_claims
-        )
+        await run_check(state, check_joining, check_image_scripts, check_new_pod, check_claims)
     if state.node and state.replica not in state.statuses:
         await run_check(state, check_failed_node)
+    if state.node and state.findings.may_go_on:
+        await run_check(state, check_pod_adds_itself)
 
 
 async def _volume(state: PreflightState) -> None:

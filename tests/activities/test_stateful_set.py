@@ -11,8 +11,10 @@ from activities.stateful_set import StatefulSetActivities
 from replace_etcd.cluster import POD, SERVICE, STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden, LockLost, PreconditionFailed
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
+from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, must_be_edited
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
@@ -285,6 +287,20 @@ async def test_another_edit_of_the_template_is_noticed(harness: ActivityHarness)
     await edit(harness, "/spec/template/spec/containers/0/image", "etcd:next")
     with pytest.raises(PreconditionFailed, match="a rollout or an upgrade"):
         await must_be_edited(harness.tools, harness.target)
+
+
+async def test_without_a_claim_the_hook_stays_until_the_removal(harness: ActivityHarness) -> None:
+    pointer, lifecycle = "/spec/template/spec/containers/0/lifecycle", {"preStop": {"sleep": {"seconds": 1}}}
+    await harness.claim()
+    await harness.run(StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput))
+    await harness.cluster.patch(
+        STATEFUL_SET, "kube-etcd", harness.target.user_cluster, [added(pointer, lifecycle)]
+    )
+    flag = harness.target.flag.model_copy(update={"lifecycles": {pointer: lifecycle}})
+    target = harness.target.model_copy(update={"flag": flag})
+    with pytest.raises(PreconditionFailed, match="put the preStop hook back"):
+        await must_be_edited(harness.tools, target)
+    await must_be_edited(harness.tools, target.model_copy(update={"pod_volume": EmptyDir(name="data")}))
 
 
 async def test_rollback_does_not_start_somebody_elses_rollout(

@@ -36,7 +36,7 @@ id=$(etcdctl --endpoints=vault-0.vault:2379 member list | grep -F "$ETCD_INITIAL
 """
 
 
-def manifests(image, *, has_hook, state_in_config_map):
+def manifests(image, *, has_hook, state_in_config_map, volume):
     variables = {
         "ETCD_ON_K8S": "yes",
         "ETCD_DATA_DIR": "/disk/db",
@@ -67,6 +67,10 @@ def manifests(image, *, has_hook, state_in_config_map):
         "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
         "volumeClaimTemplates": [{"metadata": {"name": "disk"}, "spec": claim}],
     }
+    if volume:
+        del stateful_set["volumeClaimTemplates"]
+        stateful_set["template"]["spec"]["volumes"] = [{"name": "disk", **volume}]
+        container["volumeMounts"][0]["subPathExpr"] = "$(ETCD_NAME)"
     named = {"metadata": {"name": "vault"}}
     return [
         {"apiVersion": "v1", "kind": "ConfigMap", **named, "data": {STATE: "new"}},
@@ -82,7 +86,7 @@ class Chart:
         self.product = product
         self.before, self.first_pod = {}, {}
 
-    async def install(self, *, has_scripts=True, state_in_config_map=False):
+    async def install(self, *, has_scripts=True, state_in_config_map=False, volume=None):
         product, image, files = self.product, "charts.example/etcd:old", {}
         await reset(product)
         for name, text in (
@@ -93,7 +97,9 @@ class Chart:
             script.chmod(0o755)
         built = Image(name=image, etcd=product.backend.etcd, files=files, entrypoint=list(files)[:1])
         await product.lab.publish_image(built)
-        objects = manifests(image, has_hook=has_scripts, state_in_config_map=state_in_config_map)
+        objects = manifests(
+            image, has_hook=has_scripts, state_in_config_map=state_in_config_map, volume=volume
+        )
         await product.backend.apply(objects, "vault")
         for pod in PODS:
             await eventually(
@@ -169,6 +175,27 @@ async def test_the_hook_removes_the_failed_member_and_not_the_new_one(product):
     result = await chart.replace()
     assert result.plan.target.joins_by_itself
     assert result.new_member_id in {each[0] for each in await chart.members()}
+    assert (await chart.spec(), result.left) == (chart.before, [])
+
+
+async def test_on_a_host_path_the_image_adds_the_member(product):
+    volume = {"hostPath": {"path": "/mnt/disks/vault", "type": "DirectoryOrCreate"}}
+    chart = await Chart(product).install(volume=volume)
+    await chart.damage("hang")
+    result = await chart.replace()
+    assert (await chart.spec(), result.left) == (chart.before, [])
+
+
+@carries_out("preflight.storage.pod_volume.check_pod_adds_itself")
+async def test_in_an_empty_dir_the_second_replacement_needs_the_remedy(product):
+    """The first replacement leaves a pod with `existing`, which may add itself as soon as its member is removed."""
+    chart, name = await Chart(product).install(volume={"emptyDir": {}}), "pod that adds itself"
+    await chart.damage("hang")
+    await chart.replace()
+    await chart.damage("corrupt-wal")
+    plan = await chart.plan(lambda plan: [each.name for each in plan.refusals] == [name])
+    await paste(check_of(plan, name).commands, product.lab.kubeconfig, product.directory)
+    result = await chart.replace()
     assert (await chart.spec(), result.left) == (chart.before, [])
 
 

@@ -87,14 +87,14 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     """
     found = await read_stateful_set(tools, target)
     strategy = found["spec"]["updateStrategy"]
-    # Without a claim, the flag is edited only after the removal.
+    # Without a claim, the flag and the hooks are edited only after the removal.
     has_flag = flag_of(found, target) == target.flag.existing or not target.data_volume.follows_replica
     if not has_flag or strategy != strategy_during_replacement(target):
         raise PreconditionFailed(
             f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
             f" the updateStrategy has {in_words(strategy)}"
         )
-    if suspend_hooks(target.flag, found):
+    if target.data_volume.follows_replica and suspend_hooks(target.flag, found):
         raise PreconditionFailed(
             "somebody put the preStop hook back into the pod template of the StatefulSet"
         )

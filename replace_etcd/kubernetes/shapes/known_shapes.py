@@ -41,6 +41,8 @@ REMOVAL_MARKER = "member_removal.log"
 """The preStop hook writes this file next to the data directory. The next start with data then deletes that data."""
 MEMBER_ID_FILE = "/member_id"
 """Follows the data directory: the scripts that go with the hook keep the member ID in this file."""
+FILES_OF_SCRIPTS = ("member_id", "new_member_envs")
+"""The files in which the scripts describe the member, in its data directory. The next member gets its own."""
 RECOVERY_MARKER = "/snapshots/.disaster_recovery"
 ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
 """A log line of Milvus' build of the bitnami scripts, the only build that starts a member added by somebody else."""

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, without_comments
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.image_files import NotRead, read_files
@@ -42,7 +43,9 @@ async def check_pre_stop_hooks(state: PreflightState) -> None:
             flag = flag.model_copy(update={"lifecycles": lifecycles})
             state.flag = state.flag.model_copy(update={"lifecycles": lifecycles})
             consequence = "the hook is taken out of the template until the new member is a voter"
-        if not state.is_removed:
+            if isinstance(state.pod_volume, EmptyDir):
+                consequence += ", and the new pod, which cannot be restarted, stays without the hook"
+        if not state.is_removed and state.pod_volume is None:
             consequence += (
                 f". The eviction of {state.replica} still runs the hook, so the failed member may be removed before"
                 " the snapshot"

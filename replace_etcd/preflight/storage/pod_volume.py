@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, reaches_data
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.kubernetes.shapes.pod_template import NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.rights import GRANT, missing_rights, pod_volume_rights
@@ -29,6 +29,7 @@ SAME_NODE, ALONE, DEAD_NODE = (
     "data on a failed node",
 )
 NEW_VOLUME = "volume of the new pod"
+ADDS_ITSELF = "pod that adds itself"
 LATER_START = "later start without data"
 WITH_ON_DELETE = "set updateStrategy to OnDelete in the same patch, so that no pod is re-created"
 
@@ -51,19 +52,35 @@ async def check_pod_volume(state: PreflightState) -> None:
         _check_empty_dir(state, volume)
 
 
-async def check_plain_start(state: PreflightState) -> None:
-    """Refuse if scripts of the image take part in the membership: they expect their files to outlive the pod."""
-    if state.pod_volume is None or (state.joining.workflow_adds_member and not state.flag.lifecycles):
+async def check_pod_adds_itself(state: PreflightState) -> None:
+    """Refuse if the failed pod, which runs until after the removal, may add a member before the pod is deleted.
+
+    The deletion would destroy that member's data. This check runs last, because its remedy removes the member.
+    """
+    if state.pod_volume is None or state.joining.workflow_adds_member or state.joins_only:
         return
-    who = "a preStop hook may remove" if state.flag.lifecycles else "the image adds"
+    flag = original_flag(state)
+    if state.joining.edits_flag and flag_text_in(state.pods[state.replica], state.container) != flag.existing:
+        return
     evidence = (
-        f"the data is in {state.pod_volume}, and {who} the member; replace-etcd supports that only on a claim"
+        f"the data is in {state.pod_volume}, so {state.replica} is deleted only after the removal; its image may add a"
+        " new member in between, whose data would be deleted with the pod"
     )
-    refuse_unless_removed(state, NEW_VOLUME, evidence, "replace this member by hand (docs/runbook.md)")
+    if state.is_removed:
+        state.findings.warn(ADDS_ITSELF, evidence)
+    elif state.findings.refused:
+        state.findings.refuse(ADDS_ITSELF, evidence, "resolve the other refusals, and plan again")
+    else:
+        way_out = WayOut(
+            sentence="remove the member, so that the image can add a new one; do not delete the pod",
+            commands=[command_for_people(state, ["member", "remove", state.failed_member.id])],
+            afterwards=f"if {state.replica} hangs, or has not joined after its container's next restart, start again",
+        )
+        state.findings.refuse(ADDS_ITSELF, evidence, way_out)
 
 
 async def check_failed_node(state: PreflightState) -> None:
-    """Refuse if a listed member's data is on a failed node. This check runs last, because its remedy removes it."""
+    """Refuse if a listed member's data is on a failed node. This check runs late, because its remedy removes it."""
     volume, node = state.pod_volume, state.node["metadata"]["name"]
     if volume is None or state.node_ready or state.volume_can_move:
         return

@@ -4,6 +4,7 @@ The preflight runs these checks in the trial Pod, so that they are part of the p
 that creates the utility Pod repeats them before the removal, which also covers volumes that no second Pod can mount.
 """
 
+import posixpath
 import uuid
 from dataclasses import dataclass
 
@@ -11,6 +12,7 @@ from replace_etcd.cluster import AdminCluster, CommandResult, Object
 from replace_etcd.errors import CommandFailed
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, data_directory, log_directory
 from replace_etcd.kubernetes.pods.volume_contents import (
+    Files,
     VolumeContents,
     contents_command,
     parse_contents,
@@ -25,6 +27,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     why_not_wiped,
     wipe_command,
 )
+from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
@@ -113,16 +116,17 @@ def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
 
     On a hostPath they are refused: they may belong to the node, or to a member whose pod is not on the node now.
     """
-    if not contents.deleted.count:
+    listed = contents.deleted.largest
+    others = [(name, size) for name, size in listed if posixpath.basename(name) not in FILES_OF_SCRIPTS]
+    deleted = Files(others, contents.deleted.count - len(listed) + len(others))
+    if not deleted.count:
         return Check.of(FILES, Verdict.OK, "the data directory has only etcd's files")
     if isinstance(target.data_volume, HostPath):
-        evidence = (
-            f"the wipe would delete these files of {target.node} in {target.data_volume}: {contents.deleted}"
-        )
+        evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
         return Check.of(
             FILES, Verdict.REFUSE, evidence, "move them out of the data directory, then start again"
         )
-    evidence = f"these files will be deleted with the old data on {target.data_volume}: {contents.deleted}"
+    evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
     return Check.of(
         FILES, Verdict.WARN, evidence, "copy the files that you need before the member is removed"
     )

@@ -14,7 +14,11 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_plain_start, check_pod_volume
+from replace_etcd.preflight.storage.pod_volume import (
+    check_failed_node,
+    check_pod_adds_itself,
+    check_pod_volume,
+)
 from replace_etcd.preflight.storage.volume import check_files
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
@@ -121,6 +125,16 @@ async def test_pod_leaves_a_failed_node_only_while_it_has_no_member(step, may_mo
     assert (state.volume_can_move, state.findings.refused) == (may_move, not may_move)
 
 
+def test_files_of_the_start_scripts_belong_to_the_member():
+    def check(*names):
+        files = Files([(f"data/{name}", 4096) for name in names], len(names))
+        contents = VolumeContents(1, 1, None, 0, 0, files, Files(), Files())
+        return check_files(TARGET.model_copy(update={"pod_volume": HostPath(path="/srv")}), contents)
+
+    assert check("member_id", "new_member_envs").verdict is Verdict.OK
+    assert check("member_id", "notes").evidence.endswith(": data/notes (4 KiB)")
+
+
 def test_files_of_the_node_in_the_data_directory_are_refused():
     contents = VolumeContents(1, 1, None, 0, 0, Files([("kubelet", 4096)], 1), Files(), Files())
     on_host_path = TARGET.model_copy(update={"pod_volume": HostPath(path="/var/lib")})
@@ -145,19 +159,21 @@ def test_manual_instructions_touch_pod_and_flag_only_after_the_removal(volume, b
 
 
 @pytest.mark.parametrize(
-    ("joins_by_itself", "lifecycles", "words"),
+    ("joins_by_itself", "in_template", "in_pod", "is_refused"),
     [
-        (False, {}, None),
-        (True, {}, "the image adds"),
-        (False, {"/lifecycle": {}}, "a preStop hook may remove"),
+        (False, "existing", "existing", False),
+        (True, "new", "new", False),
+        (True, "new", "existing", True),  # an earlier replacement has created the pod
+        (True, "existing", "existing", True),
     ],
 )
-async def test_scripts_that_change_members_need_a_claim(joins_by_itself, lifecycles, words):
-    state = state_on(EMPTY_DIR)
-    state.joins_by_itself, state.flag = (
-        joins_by_itself,
-        TARGET.flag.model_copy(update={"lifecycles": lifecycles}),
-    )
-    await check_plain_start(state)
-    found = [(check.verdict, words in check.evidence) for check in state.findings.checks]
-    assert found == ([(Verdict.REFUSE, True)] if words else [])
+async def test_failed_pod_that_may_add_itself_is_refused(joins_by_itself, in_template, in_pod, is_refused):
+    state, flag = state_on(EMPTY_DIR), "--initial-cluster-state="
+    state.joins_by_itself = joins_by_itself
+    state.flag = TARGET.flag.model_copy(update={"original": flag + in_template})
+    state.pods["etcd-1"]["spec"]["containers"][0]["command"][1] = flag + in_pod
+    state.findings.refuse("another check", "fails", "mend it")
+    await check_pod_adds_itself(state)
+    # The command that removes the member is printed only if no other check refuses.
+    found = [(check.verdict, check.commands) for check in state.findings.checks[1:]]
+    assert found == [(Verdict.REFUSE, [])] * is_refused
