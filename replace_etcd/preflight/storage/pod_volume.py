@@ -49,7 +49,19 @@ async def check_pod_volume(state: PreflightState) -> None:
     if isinstance(volume, HostPath):
         await _check_alone(state, volume)
     else:
-        _check_empty_dir(state, volume)
+        _check_flag_of_empty_dir(state, volume)
+        _check_size_limit(state, volume)
+
+
+async def check_pod_volume_of_template(state: PreflightState) -> None:
+    """Run the checks that need only the pod template, for the commands that read no pod, node or member."""
+    if (volume := state.pod_volume) is None:
+        return
+    if not state.edit_policy.allows_edits:
+        _refuse_undone_pin(state, _why_pinned(volume, "the failed pod's node"))
+    _check_template(state, volume)
+    if isinstance(volume, EmptyDir):
+        _check_flag_of_empty_dir(state, volume)
 
 
 async def check_pod_adds_itself(state: PreflightState) -> None:
@@ -109,11 +121,9 @@ async def _check_same_node(state: PreflightState, volume: PodVolume) -> None:
     """Check what `node_pin` and the last relabelling need. Without that, even a resumed run could not finish."""
     node, template = state.node["metadata"]["name"], state.stateful_set["spec"]["template"]
     hostname = labels_of(state.node).get(HOSTNAME)
-    why = f"the data is in {volume}, so the pod template selects {node} while the new pod is created"
+    why = _why_pinned(volume, node)
     if not state.edit_policy.allows_edits:
-        state.findings.refuse(
-            SAME_NODE, f"{why}, but its controller would undo that", "replace the member by hand"
-        )
+        _refuse_undone_pin(state, why)
     elif state.node_ready and not hostname:
         state.findings.refuse(SAME_NODE, f"{why}, but the node has no label {HOSTNAME}", "restore that label")
     elif missing := await missing_rights(state.tools, pod_volume_rights(state.namespace)):
@@ -125,6 +135,15 @@ async def _check_same_node(state: PreflightState, volume: PodVolume) -> None:
         state.findings.ok(SAME_NODE, f"the pod template selects {selected_hostname(template)}")
     else:
         state.findings.ok(SAME_NODE, f"{why}; nothing is evicted or drained")
+
+
+def _why_pinned(volume: PodVolume, node: str) -> str:
+    return f"the data is in {volume}, so the pod template selects {node} while the new pod is created"
+
+
+def _refuse_undone_pin(state: PreflightState, why: str) -> None:
+    evidence = f"{why}, but its controller would undo that"
+    state.findings.refuse(SAME_NODE, evidence, "replace the member by hand")
 
 
 def _check_template(state: PreflightState, volume: PodVolume) -> None:
@@ -183,7 +202,7 @@ def _is_expected(state: PreflightState, pod: Object) -> bool:
     )
 
 
-def _check_empty_dir(state: PreflightState, volume: EmptyDir) -> None:
+def _check_flag_of_empty_dir(state: PreflightState, volume: EmptyDir) -> None:
     flag = original_flag(state)
     if is_in_config_map(flag) and flag.original != flag.existing:
         evidence = (
@@ -192,6 +211,9 @@ def _check_empty_dir(state: PreflightState, volume: EmptyDir) -> None:
         )
         way_out = f"set the flag in the pod template instead of the ConfigMap; {WITH_ON_DELETE}"
         state.findings.refuse("copy of the ConfigMap", evidence, way_out)
+
+
+def _check_size_limit(state: PreflightState, volume: EmptyDir) -> None:
     needed = max(state.statuses[each.pod].db_size for each in state.survivors) + BESIDE_THE_DATABASE
     if volume.size_limit and quantity(volume.size_limit) < needed:
         evidence = (
