@@ -6,7 +6,7 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
+from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready, option
 from replace_etcd.kubernetes.shapes.probes import (
     describe_probe,
     fatal_probe,
@@ -36,7 +36,9 @@ async def _service(state: PreflightState) -> None:
     """
     name, service = "names of new pods", service_of(state.replica, state.failed_member.peer_urls)
     containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
-    if service is None or not any(map(_may_stay_unready, containers)):
+    if service is None or not (
+        any(map(_may_stay_unready, containers)) or _verifies_peers(state.etcd_container)
+    ):
         state.findings.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")
         return
     why = "the new member cannot become Ready until the survivors can resolve its name"
@@ -71,6 +73,14 @@ def _name_all_pods(namespace: str, service: str) -> WayOut:
 def _may_stay_unready(container: Object) -> bool:
     """Whether a probe of this container can keep a running pod from being Ready, at first or until it is in sync."""
     return "readinessProbe" in container or needs_sync(container.get("startupProbe"))
+
+
+def _verifies_peers(container: Object) -> bool:
+    """Whether the survivors reject a peer unless a name in its certificate resolves to the peer's address.
+
+    A new member that they reject exits at once, usually before the kubelet reports its pod Ready.
+    """
+    return bool(option(container, "peer-trusted-ca-file"))
 
 
 async def _may_patch_service(state: PreflightState, service: str) -> bool:
@@ -117,9 +127,8 @@ async def _probes(state: PreflightState) -> None:
     if probe is None or probe_deadline_seconds(container[probe]) >= needed:
         state.findings.ok(name, "the probes give the new member enough time to receive its snapshot")
         return
-    evidence = (
-        f"{describe_probe(container, probe)}; the snapshot of {size / 2**20:.0f} MiB may take {needed:.0f} s"
-    )
+    what = f"the snapshot of {size / 2**20:.0f} MiB" if state.statuses else "the start of a new member"
+    evidence = f"{describe_probe(container, probe)}; {what} may take {needed:.0f} s"
     way_out = WayOut(
         sentence="remove the probe until the replacement has finished",
         commands=[kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})],

@@ -75,6 +75,8 @@ async def preflight_result(
         ({"readinessProbe": HEALTH}, {}, "kube-etcd"),
         ({"startupProbe": HEALTH}, {}, "kube-etcd"),
         ({"startupProbe": LOCAL}, {}, ""),
+        ({"args": ["--peer-trusted-ca-file=/ca.crt"]}, {}, "kube-etcd"),
+        ({"env": [{"name": "ETCD_PEER_TRUSTED_CA_FILE", "value": "/ca.crt"}]}, {}, "kube-etcd"),
         ({"readinessProbe": HEALTH}, {"publishNotReadyAddresses": True}, ""),
     ],
 )
