@@ -54,6 +54,10 @@ async def test_a_fleet(backend, monkeypatch, capsys):
     assert exit_code(found) == 1
     assert [each.namespace for each in found.etcds[:2]] == [failed.namespace, full.namespace]
     assert found.etcds[1].diagnosis.problem == "database_full"
+    with monkeypatch.context() as patch:
+        patch.setenv("REPLACE_ETCD_CONTEXT", "other")
+        commands = json.loads(render.as_json_text(found))["etcds"][1]["next"]["commands"]
+    assert {tuple(each.split()[:3]) for each in commands} == {("kubectl", "--context", "other")}
     monkeypatch.setattr(render, "MOST_PROBLEMS", 1)
     render.print_diagnosed(found)
     lines = capsys.readouterr().out.splitlines()

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
+from replace_etcd.cli.render.text import commands_in, new_console, print_text, without_commands
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
 
@@ -20,7 +20,7 @@ JOIN_METHODS = {
 
 def print_discovery(found: Discovery) -> None:
     """Print each etcd StatefulSet with its product, and whether its members can be replaced."""
-    console = Console(highlight=False)
+    console = new_console()
     if not found.etcds:
         console.print("the worker sees no StatefulSet with etcd", markup=False)
         return
@@ -33,19 +33,20 @@ def print_discovery(found: Discovery) -> None:
         table.add_row(*map(Text, _discovery_row(etcd)))
     if not console.is_terminal:
         console.width = NOT_WRAPPED
-    console.print(table)
+    console.print(table, soft_wrap=False)
+    _print_remedies({f"{etcd.namespace}/{etcd.name}": etcd.why_not for etcd in found.etcds})
 
 
 def _discovery_row(etcd: HostedEtcd) -> tuple[str, ...]:
     yes = f"yes, if {etcd.provided_that}" if etcd.provided_that else "yes"
-    can = f"no: {etcd.why_not}" if etcd.why_not else yes
+    can = f"no: {without_commands(etcd.why_not)}" if etcd.why_not else yes
     known = etcd.recognised_as or "unknown"
     return etcd.namespace, etcd.name, str(etcd.replicas), known, JOIN_METHODS[etcd.join_method], can
 
 
 def print_survey(found: Survey, *, wide: bool) -> None:
     """Print the health of each etcd cluster; with `wide`, also each member with its node."""
-    console = Console(highlight=False)
+    console = new_console()
     if not found.etcds:
         none = "the worker sees no StatefulSet with etcd"
         console.print(f"none of {found.seen} etcd matches" if found.seen else none, markup=False)
@@ -56,13 +57,22 @@ def print_survey(found: Survey, *, wide: bool) -> None:
         table.add_row(*map(Text, _survey_row(etcd, wide=wide)))
     if not console.is_terminal:
         console.width = NOT_WRAPPED * (2 if wide else 1)
-    console.print(table)
+    console.print(table, soft_wrap=False)
+    _print_remedies({f"{etcd.namespace}/{etcd.name}": etcd.why for etcd in found.etcds})
     print_message(found.summary)
+
+
+def _print_remedies(reasons: dict[str, str]) -> None:
+    """Print the reasons that have commands below the table, where no command is wrapped."""
+    console = new_console()
+    for name, why in reasons.items():
+        if commands_in(why):
+            print_text(console, f"{name}: {why}")
 
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:
     others = "; ".join(member.in_words for member in etcd.not_healthy)
-    answer = etcd.replacement.in_words + (f": {etcd.why}" if etcd.why else "")
+    answer = etcd.replacement.in_words + (f": {without_commands(etcd.why)}" if etcd.why else "")
     row = [etcd.namespace, etcd.name, etcd.healthy, others, answer]
     return [*row, ", ".join(map(_describe_member, etcd.members))] if wide else row
 
