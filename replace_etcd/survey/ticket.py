@@ -37,8 +37,8 @@ def evidence_for_ticket(diagnosed: Object, evidence: Evidence | None) -> Object:
         "image": evidence.container.get("image"),
         "resources": evidence.container.get("resources"),
         "options": {name: value for name in OPTIONS if (value := option(evidence.container, name))},
-        "member_list": majority.members and [each.model_dump() for each in majority.members],
-        "alarms": majority.alarms and [each.model_dump() for each in majority.alarms],
+        "member_list": None if majority.members is None else [each.model_dump() for each in majority.members],
+        "alarms": None if majority.alarms is None else [each.model_dump() for each in majority.alarms],
         "hashes": {pod: each.model_dump() for pod, each in (majority.hashes or {}).items()},
         "certificates": [
             {"pod": each.pod, "path": each.path, **each.certificate.model_dump(mode="json")}
