@@ -191,7 +191,7 @@ def _summary(state: PreflightState, etcd: HostedEtcd | None) -> Check:
             if is_in_config_map(flag)
             else flag.original
         )
-    elif etcd and etcd.provided_that:
+    if etcd and etcd.provided_that:
         joins += f", if {etcd.provided_that}"
     where = f"StatefulSet {state.stateful_set_name}, container {state.container}"
     return Check.of(

@@ -15,6 +15,7 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.objects import check_manifest
 from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.template import check_template
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -53,7 +54,7 @@ class Judgement:
 
 
 async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = False) -> Judgement | None:
-    """Judge a StatefulSet with the preflight's checks of the manifest; None if it does not run etcd.
+    """Judge a StatefulSet with the preflight's checks of the manifest and the template; None if it does not run etcd.
 
     A search of hundreds of StatefulSets cannot read all their pods. So the pods are read only to confirm a refusal, and
     the checks are skipped if the description has a reason to refuse already, unless `with_remedy`.
@@ -69,15 +70,23 @@ async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = Fal
     )
     etcd = (read_etcd(stateful_set, config_maps) if config_maps.found or config_maps.unread else None) or etcd
     state = replace(manifest_state(tools, stateful_set), container=etcd.container, config_maps=config_maps)
-    if with_remedy or not etcd.why_not:
-        await check_manifest(state, with_pods=False)
+    conditions = await _check(state, with_pods=False) if with_remedy or not etcd.why_not else []
     if state.findings.refused and not etcd.why_not:
         with suppress(Forbidden):  # the refusal stands: the preflight needs this permission, too
             confirmed = replace(state, findings=Findings())
-            await check_manifest(confirmed)
+            conditions = await _check(confirmed, with_pods=True)
             state = confirmed
     refusals = [check.evidence for check in state.findings.checks if check.verdict is Verdict.REFUSE]
-    return Judgement(etcd.model_copy(update={"why_not": etcd.why_not or "; ".join(refusals)}), state)
+    verdict = {
+        "why_not": etcd.why_not or "; ".join(refusals),
+        "provided_that": ", and ".join(filter(None, [etcd.provided_that, *conditions])),
+    }
+    return Judgement(etcd.model_copy(update=verdict), state)
+
+
+async def _check(state: PreflightState, *, with_pods: bool) -> list[str]:
+    await check_manifest(state, with_pods=with_pods)
+    return await check_template(state) if state.findings.may_go_on else []
 
 
 def manifest_state(tools: Toolbox, stateful_set: Object) -> PreflightState:

@@ -99,7 +99,7 @@ def _version_problem(state: PreflightState) -> str:
         running.append(minor)
     image = state.etcd_container["image"]
     new = _minor(image)
-    if new is None or new >= min(running):
+    if new is None or not running or new >= min(running):
         return ""
     return f"the template has {image}, and etcd 3.{new} cannot join a cluster of version 3.{min(running)}"
 

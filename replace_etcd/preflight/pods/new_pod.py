@@ -61,6 +61,13 @@ async def check_new_pod(state: PreflightState) -> None:
         report_check_error(state, "new pod", error)
 
 
+async def check_template_of_new_pod(state: PreflightState) -> None:
+    """Run the checks that need no node and no dry run, for a state whose replica is the first pod."""
+    _check_old_pod(state)
+    await _check_creation(state)
+    _check_scheduler(state, state.pods[state.replica])
+
+
 def _survivors(state: PreflightState) -> list[Object]:
     return [state.pods[survivor.pod] for survivor in state.survivors]
 

@@ -208,6 +208,68 @@ async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str
     assert product == "kubeception" or not OF_GKE.findall(repr(found))
 
 
+def changed(made: Object, volume: Object | None = None, **pod_spec: Any) -> Object:
+    """Return the StatefulSet with these fields in its pods, and with its data on this volume instead of a claim."""
+    made = copy.deepcopy(made)
+    if volume:
+        del made["spec"]["volumeClaimTemplates"]
+        pod_spec["volumes"] = [{"name": "disk", **volume}]
+    made["spec"]["template"]["spec"] |= pod_spec
+    return made
+
+
+EMPTY_DIR, HOST_PATH = {"emptyDir": {}}, {"hostPath": {"path": "/mnt/etcd"}}
+WITH_FINALIZER = copy.deepcopy(sets.KAMAJI)
+WITH_FINALIZER["spec"]["template"]["metadata"]["finalizers"] = ["example.com/keep"]
+OF_THE_TEMPLATE = {
+    "nodeName node-1": changed(sets.KAMAJI, nodeName="node-1"),
+    "has scheduled none": changed(sets.KAMAJI, schedulerName="absent"),
+    "the finalizer example.com/keep": WITH_FINALIZER,
+    "joins no existing cluster": sets.stateful_set("db", args=["--discovery=https://example.com/1"]),
+}
+
+
+@pytest.mark.parametrize("reason", OF_THE_TEMPLATE)
+async def test_a_later_refusal_of_the_plan_is_known_from_the_template(reason: str) -> None:
+    found = await answers_of(AdminCluster(OF_THE_TEMPLATE[reason]))
+    for text in (found.discover.why_not, found.surveys[0].why, evidence(found.doctor, Verdict.REFUSE)):
+        assert reason in text
+
+
+async def test_a_scheduled_pod_proves_that_its_scheduler_exists() -> None:
+    cluster = AdminCluster(changed(sets.KAMAJI, schedulerName="other"))
+    cluster.objects[POD.plural, "kamaji-etcd-2"]["spec"]["schedulerName"] = "other"
+    assert (await answers_of(cluster)).discover.why_not == ""
+
+
+def of_bitnami(name: str, value: str) -> Object:
+    made = copy.deepcopy(sets.BITNAMI)
+    with_variable(name, value)(made)
+    return made
+
+
+CONDITIONS = {
+    "the image has the start scripts": sets.BITNAMI,
+    "no start script that restores": of_bitnami("ETCD_START_FROM_SNAPSHOT", "yes"),
+    "its PodDisruptionBudget keeps": sets.KUBERMATIC,
+    "you first remove the failed member": changed(sets.K0SMOTRON, EMPTY_DIR),
+    "no other pod on the node": changed(sets.KAMAJI, HOST_PATH),
+}
+
+
+@pytest.mark.parametrize("condition", CONDITIONS)
+async def test_all_commands_say_what_only_the_plan_can_check(condition: str) -> None:
+    found = await answers_of(AdminCluster(CONDITIONS[condition]))
+    for text in (found.discover.provided_that, found.surveys[0].why, evidence(found.doctor, Verdict.OK)):
+        assert condition in text
+
+
+@pytest.mark.parametrize("volume", [None, EMPTY_DIR])
+async def test_a_plain_etcd_is_supported_without_a_condition(volume: Object | None) -> None:
+    etcd = (await answers_of(AdminCluster(changed(sets.KAMAJI, volume)))).discover
+    assert (etcd.why_not, etcd.provided_that) == ("", "")
+
+
 @pytest.mark.parametrize(
     ("product", "applies"), [("kubeception", True), ("unknown", True), ("Kamaji", False)]
 )
@@ -234,12 +296,6 @@ async def test_all_commands_take_the_endpoint_from_the_config_map() -> None:
     await answers_of(cluster)
     endpoints = {word for command in cluster.commands for word in command if word.startswith("--endpoints")}
     assert endpoints == {"--endpoints=http://127.0.0.1:2379"}
-
-
-async def test_without_a_state_flag_all_commands_say_what_only_the_plan_can_check() -> None:
-    found = await answers_of(AdminCluster(sets.BITNAMI))
-    for text in (found.discover.provided_that, found.surveys[0].why, evidence(found.doctor, Verdict.OK)):
-        assert "the image has the start scripts" in text
 
 
 @pytest.mark.parametrize(
