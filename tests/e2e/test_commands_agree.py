@@ -1,5 +1,6 @@
 """With a failed member of each product, `discover`, `survey`, `doctor` and `plan` agree, and name only that product."""
 
+import asyncio
 import re
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from replace_etcd.temporal.replacements import has_worker
 from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, until
 
 pytestmark = pytest.mark.needs("time")
+COMMANDS = ("discover", "survey", "doctor", "plan --verbose")
 # The record has one name for every product, because the janitor and the worker's role find it by that name.
 FOREIGN = re.compile(
     r".*(?:gke|kube-etcd(?!-replacement)|on-?prem|kubeception|vendor|etcd\.local\.config|\{'|\['|all 1 ).*",
@@ -20,13 +22,11 @@ FOREIGN = re.compile(
 
 async def outputs(product: ProductHarness) -> dict[str, tuple[int | None, str]]:
     await until(lambda: has_worker(product.client, "replace-etcd"))
-    found = {}
-    for command in ("discover", "survey", "doctor", "plan --verbose"):
-        code, output, errors = await product.run_cli(
-            *command.split(), "--user-cluster", NAMESPACE, COLUMNS="1000"
-        )
-        assert FOREIGN.findall(output + errors) == []
-        found[command] = code, output + errors
+    answers = await asyncio.gather(
+        *(product.run_cli(*each.split(), "--user-cluster", NAMESPACE, COLUMNS="1000") for each in COMMANDS)
+    )
+    found = {name: (code, out + errors) for name, (code, out, errors) in zip(COMMANDS, answers, strict=True)}
+    assert [line for _, text in found.values() for line in FOREIGN.findall(text)] == []
     return found
 
 
@@ -51,7 +51,6 @@ async def test_commands_agree(tmp_path_factory: pytest.TempPathFactory, shape: s
         steps = "\n".join(result.plan.actions)
         assert re.search(r"take a snapshot.*\nremove member", steps)
         assert set(re.findall(r"StatefulSet (\S+):", steps)) <= {f"{NAMESPACE}/{facts.stateful_set}"}
-        budgets = {
-            each["metadata"]["name"] for each in await product.kube.list("poddisruptionbudgets", NAMESPACE)
-        }
+        listed = await product.kube.list("poddisruptionbudgets", NAMESPACE)
+        budgets = {each["metadata"]["name"] for each in listed} - {"kube-apiserver-pdb"}
         assert set(re.findall(rf"PodDisruptionBudget (?:{NAMESPACE}/)?(?!with)([\w-]+)", steps)) == budgets
