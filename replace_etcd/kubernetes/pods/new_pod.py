@@ -47,7 +47,7 @@ def new_pod(stateful_set: Object, name: str) -> Object:
             "labels": labels,
             "annotations": own.get("annotations") or {},
             "finalizers": own.get("finalizers") or [],
-            "ownerReferences": [{**owner, "name": metadata["name"], "uid": metadata["uid"]}],
+            "ownerReferences": [{**owner, "name": metadata["name"], "uid": metadata.get("uid", "")}],
         },
         "spec": {**template["spec"], **identity, "volumes": volumes},
     }
