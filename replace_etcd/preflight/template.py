@@ -19,12 +19,15 @@ from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.pods.new_pod import check_template_of_new_pod
 from replace_etcd.preflight.state import Findings, PreflightState, run_check
 from replace_etcd.preflight.stateful_set.new_member import check_new_member
+from replace_etcd.preflight.storage.pod_volume import check_pod_volume_of_template
 
 
 async def check_template(state: PreflightState) -> list[str]:
     """Add the refusals that hold for every member. Return the conditions that only `plan` can check."""
     assumed = _with_new_pod(state)
-    await run_check(assumed, check_joining, check_new_member, check_template_of_new_pod)
+    await run_check(
+        assumed, check_pod_volume_of_template, check_joining, check_new_member, check_template_of_new_pod
+    )
     state.findings.checks += [check for check in assumed.findings.checks if check.verdict is Verdict.REFUSE]
     return list(_conditions(assumed))
 

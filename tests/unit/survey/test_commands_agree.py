@@ -222,6 +222,9 @@ EMPTY_DIR, HOST_PATH = {"emptyDir": {}}, {"hostPath": {"path": "/mnt/etcd"}}
 WITH_FINALIZER = copy.deepcopy(sets.KAMAJI)
 WITH_FINALIZER["spec"]["template"]["metadata"]["finalizers"] = ["example.com/keep"]
 OF_THE_TEMPLATE = {
+    "depend for good on the temporary copy": changed(ACCEPTED["options in a ConfigMap"], EMPTY_DIR),
+    "its controller would undo that": changed(sets.KUBERMATIC, EMPTY_DIR),
+    "despite the cordon": changed(sets.KAMAJI, HOST_PATH, tolerations=[{"operator": "Exists"}]),
     "nodeName node-1": changed(sets.KAMAJI, nodeName="node-1"),
     "has scheduled none": changed(sets.KAMAJI, schedulerName="absent"),
     "the finalizer example.com/keep": WITH_FINALIZER,
