@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
@@ -43,7 +44,8 @@ async def discovered(
         return next(one for one in ALL if one["metadata"]["name"] == name)
 
     tools: Any = SimpleNamespace(
-        cluster=SimpleNamespace(pages=pages, get=get), settings=Settings.model_validate(settings)
+        cluster=SimpleNamespace(now=lambda: datetime.now(UTC), pages=pages, get=get),
+        settings=Settings.model_validate(settings),
     )
     request = DiscoveryRequest(user_cluster=user_cluster)
     found: DiscoveryResult = await ActivityEnvironment().run(
