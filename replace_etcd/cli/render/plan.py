@@ -14,7 +14,6 @@ from rich.table import Table
 from rich.text import Text
 
 from replace_etcd.cli import invocation
-from replace_etcd.cli.app import LEADING_OPTIONS
 from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_text, without_commands
 from replace_etcd.models.advice_text import printable, way_out_of
 from replace_etcd.models.doctor import DoctorReport
@@ -26,6 +25,8 @@ from replace_etcd.models.result import Overview, Progress
 
 COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "bold red"}
 WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
+FLAGS_BEFORE_COMMAND = ("--local", "-A", "--all-namespaces")
+"""Every other option that may stand before the command takes a value."""
 ROWS_FOR_FINDINGS = 16
 """Of a screen of 24 rows, what the count, the next commands and the prompt leave for warnings and refusals."""
 
@@ -134,7 +135,7 @@ def _words_of_start(typed: list[str]) -> list[str]:
     """Turn the arguments of `plan` or `start --dry-run` into those of `start`, which accepts all options of `plan`."""
     at = 0
     while at < len(typed) and typed[at].startswith("-"):
-        at += 2 if typed[at] in LEADING_OPTIONS else 1
+        at += 1 if "=" in typed[at] or typed[at] in FLAGS_BEFORE_COMMAND else 2
     return ["start", *(word for word in [*typed[:at], *typed[at + 1 :]] if word != "--dry-run")]
 
 
