@@ -62,11 +62,6 @@ SECTIONS = {
     },
 }
 COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
-LEADING_FLAGS = ("--local", "-A", "--all-namespaces")
-LEADING_OPTIONS = (
-    *("--kubeconfig", "--context", "-n", "--namespace", "-o", "--output"),
-    *("--admin-cluster", "--address", "--temporal-namespace", "--profile", "--config-file"),
-)
 
 
 class _LazyCommands(Mapping[str, Any]):
@@ -129,9 +124,9 @@ def _with_command_first(words: list[str]) -> list[str]:
     count = 0
     while count < len(words):
         option, equals, _ = words[count].partition("=")
-        if option not in LEADING_FLAGS + LEADING_OPTIONS:
+        if option not in invocation.LEADING_FLAGS + invocation.LEADING_OPTIONS:
             break
-        count += 1 if equals or option in LEADING_FLAGS else 2
+        count += 1 if equals or option in invocation.LEADING_FLAGS else 2
     leading, command = words[:count], words[count:]
     end = command.index("--") if "--" in command else len(command)
     return [*command[:end], *leading, *command[end:]] if command else words

@@ -21,8 +21,17 @@ CLUSTER_COMMANDS = (
     *("diagnose", "plan", "start", "recover", "take-over", "approve", "decline", "resolve", "abort"),
     *("confirm-node-down", "watch", "status", "list", "doctor", "discover", "survey", "audit", "worker"),
 )
+LEADING_FLAGS = ("--local", "-A", "--all-namespaces")
+LEADING_OPTIONS = (
+    *("--kubeconfig", "--context", "-n", "--namespace", "-o", "--output"),
+    *("--admin-cluster", "--address", "--temporal-namespace", "--profile", "--config-file"),
+)
+"""The common options that may also stand before the command."""
 _COMMAND = re.compile(
     rf"(?<![\w./-])(?<!kubectl ){PROGRAM} (?P<command>(?:{'|'.join(CLUSTER_COMMANDS)})(?![\w-]))(?P<rest>[^\n;`]*)"
+)
+_KUBECTL = re.compile(
+    r"(?<![\w./-])kubectl (?=-n |(?:annotate|cordon|delete|describe|drain|get|label|patch|taint|uncordon) )"
 )
 
 
@@ -107,8 +116,15 @@ def _is_temporal_configured() -> bool:
 
 
 def as_typed(text: str) -> str:
-    """Rewrite each `replace-etcd COMMAND` in a text for this invocation. Rewriting twice changes nothing more."""
-    return _COMMAND.sub(_rewrite, text)
+    """Rewrite our commands and kubectl's in a text for this invocation. Rewriting twice changes nothing more."""
+    return _KUBECTL.sub(lambda _: f"{_kubectl()} ", _COMMAND.sub(_rewrite, text))
+
+
+def _kubectl() -> str:
+    """kubectl with the options for this invocation's cluster, which need not be the current context."""
+    context = os.environ.get("REPLACE_ETCD_CONTEXT")
+    chosen = [*_current.selectors.get("--kubeconfig", []), *(["--context", context] if context else [])]
+    return shlex.join(["kubectl", *chosen])
 
 
 def _rewrite(found: re.Match[str]) -> str:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.models.near import did_you_mean
 from replace_etcd.toolbox import Toolbox
 
 CHECK_NAMESPACE = "check that user_cluster is the namespace of the user cluster in the admin cluster"
@@ -49,11 +50,21 @@ async def find_stateful_set(
         evidence = f"etcd runs in several StatefulSets of {namespace}: {names}"
         return FoundEtcd(None, evidence, NAME_ONE, [one for _, one in etcds])
     evidence = f"there is no StatefulSet {namespace}/{name}"
-    return (
-        FoundEtcd(None, f"{evidence}, but etcd runs in {names}", NAME_ONE)
-        if etcds
-        else FoundEtcd(None, evidence)
+    if etcds:
+        near = did_you_mean(name, [one.name for one, _ in etcds])
+        return FoundEtcd(None, f"{evidence}, but etcd runs in {names}{near}", NAME_ONE)
+    return FoundEtcd(
+        None, evidence + did_you_mean(namespace, await _namespaces_with_etcd(tools) - {namespace})
     )
+
+
+async def _namespaces_with_etcd(tools: Toolbox) -> set[str]:
+    try:
+        return {
+            one["metadata"]["namespace"] for one in await tools.cluster.find(STATEFUL_SET) if read_etcd(one)
+        }
+    except Forbidden:
+        return set()
 
 
 async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> Object | None:

@@ -182,6 +182,13 @@ def test_printed_command_reaches_the_same_cluster(received, line, printed):
     assert received(printed.replace("replace-etcd ", ""))["user_cluster"] == "x"
 
 
+@pytest.mark.parametrize("command", ["-n x delete pod p", "uncordon n"])
+def test_printed_kubectl_command_reaches_the_same_cluster(received, command):
+    received("kubectl status -n x --context b --kubeconfig 'my file'")
+    printed = f"kubectl --kubeconfig 'my file' --context b {command}"
+    assert invocation.as_typed(f"kubectl {command}") == invocation.as_typed(printed) == printed
+
+
 @pytest.mark.parametrize(
     ("line", "near"),
     [

@@ -28,12 +28,12 @@ def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
         found = there if kind is STATEFUL_SET else ()
         return next((one for one in found if one["metadata"]["name"] == name), None)
 
-    async def find(kind: Kind, *_: Any, **__: Any) -> list[Object]:
+    async def find(kind: Kind, namespace: str | None = None, **_: Any) -> list[Object]:
         if kind is not STATEFUL_SET:
             return []
         if not may_list:
             raise Forbidden(403, "Forbidden", "statefulsets may not be listed")
-        return list(there)
+        return [one for one in there if namespace in (None, one["metadata"]["namespace"])]
 
     return SimpleNamespace(
         cluster=SimpleNamespace(get=get, find=find), settings=Settings.model_validate(settings)
@@ -176,6 +176,14 @@ async def test_an_etcd_with_one_member_is_refused_with_the_reason() -> None:
 async def test_refusal_for_a_missing_stateful_set_lists_the_existing_ones(may_list: bool, more: str) -> None:
     check = await refusal(stateful_sets.KAMAJI, may_list=may_list, named="mine")
     assert check.evidence == f"there is no StatefulSet tenant/mine{more}"
+
+
+@pytest.mark.parametrize(
+    ("namespace", "named", "meant"), [("tennant", None, "tenant"), ("tenant", "kamaji-ectd", "kamaji-etcd")]
+)
+async def test_typing_error_gets_a_near_name(namespace, named, meant):
+    found = await find_stateful_set(tools_for(stateful_sets.KAMAJI), namespace, named=named)
+    assert found.why_not.endswith(f"; did you mean {meant}?")
 
 
 async def test_request_must_name_the_stateful_set_if_there_are_several() -> None:
