@@ -111,7 +111,7 @@ async def fill(own, key):
 
 async def fill_with_live_data(own):
     """A defragmentation frees the pages that the writes have left, so it takes a few rounds."""
-    for turn in range(9):
+    for turn in range(15):
         await fill(own, f"/registry/events/{turn}-$i")
         await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
 
