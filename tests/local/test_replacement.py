@@ -76,7 +76,7 @@ async def test_yes_never_confirms_that_a_node_is_off(ann, failed):
     await start.answers("Taint the node? [y/N]", "n")
     await start.ends(Exit.OK)
     assert len(etcd.cluster.removed) == 1
-    assert "I pulled its plug" in (await ann.runs("audit", "show", "-n", etcd.namespace)).text
+    assert "I pulled its plug" in (await ann.runs("audit", "show", "-n", etcd.namespace, "--json")).out
 
 
 @pytest.mark.needs("time")
