@@ -154,7 +154,7 @@ async def test_record_of_a_local_run_is_left_alone_and_names_its_holder(interrup
     with pytest.raises(LockLost):
         await janitor.take_over()
     await janitor.take_over(by_hand="the laptop is lost")
-    assert (await read(interrupted)).held_by == ""
+    assert (await read(interrupted))[1].held_by == ""
 
 
 async def test_earlier_run_with_the_janitors_own_workflow_id_counts_as_closed(

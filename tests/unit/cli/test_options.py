@@ -91,7 +91,7 @@ sys.exit(", ".join(name for name in {heavy} if name in sys.modules) or 0)
 
 def test_completion_offers_every_command() -> None:
     offered = CliRunner().invoke(app, [], env=complete_command("")).output.split()
-    assert set(offered) == {*COMMANDS, "audit", "demo", "lab", "api"}
+    assert set(offered) == {*COMMANDS, "diagnose", "audit", "demo", "lab", "api", "worker"}
 
 
 def test_mistyped_command_gets_a_suggestion() -> None:
