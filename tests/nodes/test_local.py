@@ -134,7 +134,7 @@ async def has_three_voters(backend, user):
     assert len(list(user.states[0].glob(f"snapshots/{NAMESPACE}/*.db"))) == 1
 
 
-@pytest.mark.parametrize(("shape", "method"), [(None, "wheel"), ("kamaji", "git"), ("bitnami", "wheel")])
+@pytest.mark.parametrize(("shape", "method"), [(None, "wheel"), ("kamaji", "git"), ("kcp", "wheel")])
 async def test_two_commands_replace_a_member(public, backend, add_to_summary, shape, method):
     async with after_the_install(public, backend, shape, method) as user:
         installed = time.monotonic()
