@@ -29,6 +29,13 @@ from activities.notifications import NotificationActivities
 from activities.old_data import OldDataActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.preflight import PreflightActivities
+from activities.recovery_data import RecoveryDataActivities
+from activities.recovery_plan import RecoveryPlanActivities
+from activities.recovery_pods import RecoveryPodActivities
+from activities.recovery_record import RecoveryRecordActivities
+from activities.recovery_source import RecoverySourceActivities
+from activities.recovery_verification import RecoveryVerificationActivities
+from activities.recovery_workloads import RecoveryWorkloadActivities
 from activities.replacement_record import RecordActivities
 from activities.replacement_runs import ReplacementRunActivities
 from activities.replica_pod import ReplicaPodActivities
@@ -60,6 +67,7 @@ from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from workflows.deliver_audit import DeliverAudit
 from workflows.discover import DiscoverEtcd
 from workflows.doctor import DiagnoseWorker
+from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 from workflows.restore_interrupted import RestoreInterruptedReplacement
@@ -83,6 +91,13 @@ STEPS = (
     GuardActivities,
     DeadNodeActivities,
     RunActivities,
+    RecoveryPlanActivities,
+    RecoveryRecordActivities,
+    RecoveryPodActivities,
+    RecoverySourceActivities,
+    RecoveryDataActivities,
+    RecoveryWorkloadActivities,
+    RecoveryVerificationActivities,
     JanitorActivities,
     DoctorActivities,
     DiscoveryActivities,
@@ -126,6 +141,7 @@ async def working(
         workflows=[
             ReplaceEtcdReplica,
             ReplaceFailedReplicas,
+            RecoverEtcd,
             RestoreInterruptedReplacement,
             DiagnoseWorker,
             DiscoverEtcd,

@@ -6,13 +6,12 @@ The old volume is kept but never reused, since Kubernetes binds no claim to a re
 (https://kubernetes.io/docs/concepts/storage/persistent-volumes/#retain).
 """
 
-from replace_etcd.cluster import CLAIM, POD, VOLUME, Object, Patch
+from replace_etcd.cluster import CLAIM, POD, Object
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.removal import must_leave_no_member
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.cordon import release_node
-from replace_etcd.kubernetes.edits.patches import added, guarded_patch, replaced, tested
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
+from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.models.steps import LeftInPlace, StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
@@ -21,7 +20,6 @@ from replace_etcd.step import report_progress, step
 from replace_etcd.toolbox import Toolbox
 
 PLACED_SECONDS = 45.0
-POLICY = "persistentVolumeReclaimPolicy"
 
 
 class VolumeClaimActivities:
@@ -44,7 +42,8 @@ class VolumeClaimActivities:
             claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
             is_old = claim is not None and claim["metadata"]["uid"] == target.claim_uid
             if is_old:
-                await self._keep_volume(attempt, target)
+                claim_name = f"{target.user_cluster}/{target.claim}"
+                await keep_volume(self._tools, attempt, target.volume_to_leave, claim_name, target.node)
                 await attempt.check_before_change()
                 await self._tools.cluster.delete(
                     CLAIM, target.claim, target.user_cluster, uid=target.claim_uid
@@ -54,34 +53,6 @@ class VolumeClaimActivities:
             node = await self._wait_for_node(target)
         left = f"PersistentVolume {target.volume_to_leave} is kept, with the old data: see its annotation"
         return LeftInPlace(note=f"{target.replica} is on {node} now, with a new volume", left=[left])
-
-    async def _keep_volume(self, attempt: Attempt, target: ReplacementTarget) -> None:
-        """Set the volume's reclaim policy to Retain, so that it outlives its claim; annotate the original policy."""
-        name = target.volume_to_leave
-
-        def decide(found: Object | None) -> Patch:
-            if found is None:
-                return []
-            policy, annotations = found["spec"][POLICY], found["metadata"].get("annotations") or {}
-            why = (
-                f"{target.user_cluster}/{target.claim} until {target.node} was lost; its reclaim policy was {policy}."
-                " Delete this volume when nobody needs its data."
-            )
-            noted = {KEPT_FOR: why, **annotations}
-            if policy == RETAIN and noted == annotations:
-                return []
-            return [
-                tested(f"/spec/{POLICY}", policy),
-                replaced(f"/spec/{POLICY}", RETAIN),
-                added("/metadata/annotations", noted),
-            ]
-
-        await guarded_patch(self._tools, attempt, VOLUME, name, None, change=decide)
-        volume = await self._tools.cluster.get(VOLUME, name)
-        if volume is not None and volume["spec"][POLICY] != RETAIN:
-            raise NotYet(
-                f"somebody reverted the reclaim policy of PersistentVolume {name}, so its claim was not deleted"
-            )
 
     async def _delete_pod(self, attempt: Attempt, target: ReplacementTarget, *, has_old_claim: bool) -> None:
         """Delete the pod if it uses the old claim or is unscheduled, so that it is re-created with a new claim.

@@ -13,6 +13,7 @@ FIELD_MANAGER = "replace-etcd"  # the manager of our changes in metadata.managed
 Object = dict[str, Any]
 Patch = list[dict[str, Any]]
 Condition = Callable[[Object | None], bool]
+Source = AsyncIterator[bytes]
 Sink = Callable[[bytes], Awaitable[None]]
 
 
@@ -51,6 +52,9 @@ CLAIM = Kind("v1", "persistentvolumeclaims", "PersistentVolumeClaim")
 VOLUME = Kind("v1", "persistentvolumes", "PersistentVolume", namespaced=False)
 STORAGE_CLASS = Kind("storage.k8s.io/v1", "storageclasses", "StorageClass", namespaced=False)
 STATEFUL_SET = Kind("apps/v1", "statefulsets", "StatefulSet")
+DEPLOYMENT = Kind("apps/v1", "deployments", "Deployment")
+DAEMON_SET = Kind("apps/v1", "daemonsets", "DaemonSet")
+CRON_JOB = Kind("batch/v1", "cronjobs", "CronJob")
 PDB = Kind("policy/v1", "poddisruptionbudgets", "PodDisruptionBudget")
 SERVICE = Kind("v1", "services", "Service")
 EVENT = Kind("v1", "events", "Event")
@@ -174,6 +178,14 @@ class AdminCluster(Protocol):
         The next chunk is read only after the sink has accepted the previous chunk, and the result's `stdout` is empty.
         Also raises `OutcomeUnknown` if no data arrives for `silence` seconds. The output is complete only if this
         method returns; an error of the sink is raised unchanged.
+        """
+
+    async def feed(
+        self, namespace: str, pod: str, container: str, command: list[str], source: Source, *, seconds: float
+    ) -> CommandResult:
+        """Run a command like `execute`, with the chunks of `source` as its input.
+
+        The protocol cannot close the input, so the command must end by itself after the last byte.
         """
 
     async def read_log(

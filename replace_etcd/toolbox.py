@@ -35,6 +35,7 @@ class Toolbox:
     messenger: Messenger | None = None
     records: dict[str, tuple[Object, Record]] = field(default_factory=dict)
     """A cache of the record as this worker last wrote it, by user cluster; it saves the next step a read."""
+    recovery_records: dict[str, tuple[Object, Record]] = field(default_factory=dict)
     without_shell: set[str] = field(default_factory=set)
     """The user clusters whose etcd image has no shell, so that each exec can run only one `etcdctl` command."""
     asked_apart: set[str] = field(default_factory=set)

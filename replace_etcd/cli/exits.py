@@ -47,6 +47,7 @@ OF_OUTCOME = {
     "cancelled": Exit.CANCELLED,
     "left_incomplete": Exit.INCOMPLETE,
     "interrupted": Exit.INCOMPLETE,
+    "recovered": Exit.OK,
 }
 
 

@@ -27,7 +27,15 @@ ControlPlaneName = Literal["simulated", "real"]
 PodManagementName = Literal["OrderedReady", "Parallel"]
 ShapeName = Literal["kamaji", "vcluster", "kcp", "karmada", "bitnami", "k0smotron", "kubermatic"]
 OutcomeName = Literal[
-    "planned", "replaced", "refused", "declined", "rolled_back", "cancelled", "left_incomplete", "interrupted"
+    "planned",
+    "replaced",
+    "refused",
+    "declined",
+    "rolled_back",
+    "cancelled",
+    "left_incomplete",
+    "interrupted",
+    "recovered",
 ]
 
 Text = str | None

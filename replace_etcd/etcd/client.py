@@ -36,6 +36,7 @@ from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, on
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -103,7 +104,7 @@ class EtcdClient:
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
         """
         limit = seconds or self._tools.settings.command_timeout_seconds
-        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
+        if isinstance(place, Target) and needs_client_pod(place, arguments):
             return await self._run_as_root(place, pod, arguments, endpoint, limit)
         access = self._access(place, arguments)
         command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
@@ -137,7 +138,7 @@ class EtcdClient:
             return await self._tools.cluster.execute(
                 place.user_cluster, trial.pod, CONTAINER, command(trial.access), seconds=limit
             )
-        if not isinstance(place, ReplacementTarget):
+        if not isinstance(place, Target):
             raise NotStarted("there is no client Pod")
         access = access_in_client_pod(place, self._tools.settings)
         return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
@@ -145,13 +146,13 @@ class EtcdClient:
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
         """Return the `kubectl exec` command line with which a person does the same as `run`."""
         access, where = self._access(place, arguments), f"{pod} -c {place.container}"
-        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
+        if isinstance(place, Target) and needs_client_pod(place, arguments):
             where = f"{client_pod_name(self._tools.settings)} -c {CONTAINER}"
         command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
         return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
 
     def _access(self, place: Place, arguments: list[str]) -> EtcdctlAccess:
-        if isinstance(place, ReplacementTarget) and needs_client_pod(place, arguments):
+        if isinstance(place, Target) and needs_client_pod(place, arguments):
             return access_in_client_pod(place, self._tools.settings)
         return place.etcdctl or documented_access(self._tools.settings)
 
@@ -336,7 +337,7 @@ def _needs_root(place: Place, answer: CommandResult) -> bool:
     """Whether etcd has denied a command, and a client Pod can repeat the command as root."""
     if answer.exit_code == 0 or not denial_in(answer.stderr):
         return False
-    return bool(place.client_secret if isinstance(place, ReplacementTarget) else _trial_client(place))
+    return bool(place.client_secret if isinstance(place, Target) else _trial_client(place))
 
 
 def output_of(command: str, answer: CommandResult) -> str:

@@ -23,7 +23,8 @@ from replace_etcd.kubernetes.pods.client_pod import (
 )
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
+from replace_etcd.models.recovery import Target
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 60.0
@@ -39,7 +40,7 @@ READ_ONLY_COMMANDS = ("endpoint", "get", "user")
 """The read-only commands among those that need root."""
 
 
-def needs_client_pod(target: ReplacementTarget, arguments: list[str]) -> bool:
+def needs_client_pod(target: Target, arguments: list[str]) -> bool:
     """Whether this `etcdctl` command needs root's credentials, and only the client Pod has them."""
     return bool(target.client_secret) and arguments[:2] not in TRIED_WITHOUT_ROOT
 
@@ -60,7 +61,7 @@ class ClientPod:
         self._name = client_pod_name(tools.settings)
 
     async def execute(
-        self, target: ReplacementTarget, command: list[str], arguments: list[str], *, seconds: float
+        self, target: Target, command: list[str], arguments: list[str], *, seconds: float
     ) -> CommandResult:
         """Run `command` once the Pod is Ready. `arguments` are those of `etcdctl`, and show whether it is read-only.
 
@@ -82,7 +83,7 @@ class ClientPod:
             target.user_cluster, self._name, CONTAINER, command, seconds=seconds
         )
 
-    async def _must_be_ready(self, target: ReplacementTarget) -> None:
+    async def _must_be_ready(self, target: Target) -> None:
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await self._find(namespace)
         usable = pod is not None and can_be_used(pod, target)
@@ -112,7 +113,7 @@ class ClientPod:
             raise NotYet(f"there is a pod {self._name} that replace-etcd did not create: delete it")
         return pod
 
-    async def _create(self, target: ReplacementTarget) -> None:
+    async def _create(self, target: Target) -> None:
         settings, cluster = self._tools.settings, self._tools.cluster
         record = await cluster.get(CONFIG_MAP, settings.record, target.user_cluster)
         if record is None:

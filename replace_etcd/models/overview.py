@@ -18,7 +18,7 @@ def changes_of(plan: Plan) -> list[str]:
     """Return the changes of a plan, each a clause that follows "will"; none if the plan is refused."""
     target = plan.target
     if target is None:
-        return []
+        return plan.actions if plan.recovery else []
     begins_at = plan.resume.step if plan.resume else Phase.PROTECTING
     snapshot = "take a snapshot, then " if TAKE_SNAPSHOT in plan.actions else ""
     removal = [] if target.is_removed else [f"{snapshot}remove member {target.member_id} (no way back)"]

@@ -21,6 +21,12 @@ class Phase(StrEnum):
     HELD = "held"
     ROLLING_BACK = "rolling_back"
     DONE = "done"
+    # Only a recovery has these; from `SWITCHING` on it cannot be rolled back.
+    EXAMINING = "examining"
+    PREPARING = "preparing"
+    STOPPING = "stopping"
+    SWITCHING = "switching"
+    STARTING = "starting"
 
 
 BEFORE_THE_EDIT = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.PROTECTING)
@@ -35,7 +41,10 @@ JOINING = (Phase.ADDING, Phase.REJOINING)
 """Phases in which the new member's pod may be Ready although the member is not a voter yet."""
 REJOINED = (Phase.RESTORING, Phase.VERIFYING)
 """Phases in which the new member is a voter, and the temporary changes are undone."""
-_FORWARD = (*BEFORE_THE_REMOVAL, *PAST_THE_REMOVAL)
+REVERSIBLE = (*BEFORE_THE_REMOVAL, Phase.EXAMINING, Phase.PREPARING, Phase.STOPPING)
+IRREVERSIBLE = (Phase.SWITCHING, Phase.STARTING, *PAST_THE_REMOVAL)
+"""The phases before and after the point of no return, of a replacement or of a recovery."""
+_FORWARD = (*REVERSIBLE, *IRREVERSIBLE)
 
 
 def further(one: Phase, other: Phase) -> Phase:

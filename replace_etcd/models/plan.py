@@ -9,6 +9,7 @@ from pydantic import Field
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.target import IfSet, ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 
@@ -112,6 +113,8 @@ class Plan(Message):
     resume: Resume | None = None
     silent_seconds: float = 0.0
     """For how long the failed member had not answered at the end of the preflight; 0 if it was not asked."""
+    recovery: IfSet[RecoveryTarget | None] = None
+    """In place of `target`, in the plan of a recovery. A refused plan may have it, to show the candidates."""
     made_at: datetime
 
     @property

@@ -12,8 +12,9 @@ from pydantic import Field
 from replace_etcd.models import Successor
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
+from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import IfSet, ReplacementTarget
 
 RECORD = "record.json"
 BY_HAND = "what-to-do-by-hand.txt"
@@ -56,6 +57,8 @@ class Record(Successor):
     member_id: str
     target: ReplacementTarget | None = Field(default=None, alias="pins")
     """With `backup` (of the PodDisruptionBudget), lets a later run, the janitor or a person undo the changes."""
+    recovery: IfSet[RecoveryTarget | None] = None
+    """In place of `target`, in the record of a recovery."""
     backup: Backup | None = None
     new_member_id: str | None = None
     interrupted_workflow_id: str = ""

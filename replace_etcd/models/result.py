@@ -21,6 +21,7 @@ class Outcome(StrEnum):
     CANCELLED = "cancelled"
     LEFT_INCOMPLETE = "left_incomplete"
     INTERRUPTED = "interrupted"
+    RECOVERED = "recovered"
 
 
 class Snapshot(Message):

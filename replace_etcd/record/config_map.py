@@ -6,13 +6,13 @@ from typing import Any
 from replace_etcd.cluster import Object
 from replace_etcd.models.phase import further
 from replace_etcd.models.record import Record
-from replace_etcd.models.steps import StepInput
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.recovery_steps import FencedInput
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.toolbox import Toolbox
 
 
-def new_record(tools: Toolbox, input: StepInput) -> Object:
+def new_record(tools: Toolbox, input: FencedInput) -> Object:
     """Return the ConfigMap manifest of a new record for the run and step in `input`."""
     now, fence, target = datetime.now(UTC), input.fence, input.target
     record = Record(
@@ -38,8 +38,10 @@ def new_record(tools: Toolbox, input: StepInput) -> Object:
     }
 
 
-def target_fields(target: ReplacementTarget) -> dict[str, Any]:
+def target_fields(target: Target) -> dict[str, Any]:
     """Return the record's fields that come from the target. Each step rewrites them, since the pod may have moved."""
+    if isinstance(target, RecoveryTarget):
+        return {"replica": target.stateful_set, "node": "", "member_id": "", "recovery": target}
     return {"replica": target.replica, "node": target.node, "member_id": target.member_id, "target": target}
 
 

@@ -14,8 +14,8 @@ from replace_etcd.cluster import EVENT, Object
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.result import Outcome, one_line
-from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"
@@ -35,6 +35,11 @@ PHASES = {
     Phase.VERIFYING: "verifies the result",
     Phase.HELD: "is on hold until somebody decides: {reason}",
     Phase.ROLLING_BACK: "rolls back",
+    Phase.EXAMINING: "examines the data of each member",
+    Phase.PREPARING: "restores the data beside the old data",
+    Phase.STOPPING: "stops the clients and the members",
+    Phase.SWITCHING: "switches the data; from here on it cannot be rolled back",
+    Phase.STARTING: "starts the members, and then the clients",
 }
 WARNINGS = (Phase.HELD, Phase.ROLLING_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED, Outcome.ROLLED_BACK)
 _sending: set[asyncio.Task[None]] = set()
@@ -54,7 +59,8 @@ def deserves_event(before: Record, now: Record) -> bool:
 
 def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> None:
     """Send an Event that the record has entered its phase, or that the replacement has ended; return at once."""
-    if record.target is None:
+    target = record.target or record.recovery
+    if target is None:
         return
     stage = ended or record.phase
     text = (
@@ -65,11 +71,12 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
         member=record.member_id,
         reason=one_line(record.reason) or "?",
     )
+    procedure = "recovery" if record.recovery else "replacement"
     because = f": {record.reason}" if ended and record.reason else ""
-    message = f"replacement of {record.replica} {text}{because} ({record.workflow_id}, run {record.run_id})"
+    message = f"{procedure} of {record.replica} {text}{because} ({record.workflow_id}, run {record.run_id})"
     kind = "Warning" if stage in WARNINGS else "Normal"
-    reason = "Replacement" + "".join(word.capitalize() for word in stage.value.split("_"))
-    event = _event(record.target, kind, reason, message[:LONGEST_MESSAGE])
+    reason = procedure.capitalize() + "".join(word.capitalize() for word in stage.value.split("_"))
+    event = _event(target, kind, reason, message[:LONGEST_MESSAGE])
     task = asyncio.create_task(_send(tools, event))
     _sending.add(task)
     task.add_done_callback(_sending.discard)
@@ -83,9 +90,9 @@ async def _send(tools: Toolbox, event: Object) -> None:
         activity.logger.debug(f"no Event was written: {error}")
 
 
-def _event(target: ReplacementTarget, kind: str, reason: str, message: str) -> Object:
+def _event(target: Target, kind: str, reason: str, message: str) -> Object:
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    name = stateful_set_name(target)
+    name = target.stateful_set if isinstance(target, RecoveryTarget) else stateful_set_name(target)
     return {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,

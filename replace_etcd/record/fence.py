@@ -35,9 +35,9 @@ from replace_etcd.errors import (
     RemovalForgotten,
     Unreachable,
 )
-from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase, further
+from replace_etcd.models.phase import IRREVERSIBLE, REVERSIBLE, Phase, further
 from replace_etcd.models.record import Record
-from replace_etcd.models.steps import StepInput
+from replace_etcd.models.recovery_steps import FencedInput
 from replace_etcd.record.config_map import new_record, record_data, target_fields
 from replace_etcd.record.events import deserves_event, send_event
 from replace_etcd.record.ownership import (
@@ -57,7 +57,7 @@ GONE = "somebody deleted the record (ConfigMap {namespace}/{name})"
 class Attempt:
     """One activity attempt's hold on the record, which permits the attempt to change the cluster."""
 
-    def __init__(self, tools: Toolbox, input: StepInput, *, changes: bool = True) -> None:
+    def __init__(self, tools: Toolbox, input: FencedInput, *, changes: bool = True) -> None:
         """With `changes=False` the attempt gets no lease: it is harmless when stale, so no successor waits for it."""
         self._tools = tools
         self._input = input
@@ -239,7 +239,7 @@ class Attempt:
     def _claim(self, record: Record) -> dict[str, object]:
         """Return the fields that take the record. A phase after the removal is never set back to before the removal."""
         fence = self._input.fence
-        keeps_phase = record.furthest in PAST_THE_REMOVAL and fence.phase in BEFORE_THE_REMOVAL
+        keeps_phase = record.furthest in IRREVERSIBLE and fence.phase in REVERSIBLE
         return {
             "attempt": self.token,
             "attempt_number": activity.info().attempt,
@@ -276,8 +276,8 @@ class Attempt:
                 f"stale attempt: it belongs to step {fence.generation},"
                 f" but the run is at step {record.generation} ({record.phase.value})"
             )
-        assumes_no_removal = fence.phase in (*BEFORE_THE_REMOVAL, Phase.ROLLING_BACK)
-        if record.run_id != fence.run_id and assumes_no_removal and record.furthest in PAST_THE_REMOVAL:
+        assumes_no_removal = fence.phase in (*REVERSIBLE, Phase.ROLLING_BACK)
+        if record.run_id != fence.run_id and assumes_no_removal and record.furthest in IRREVERSIBLE:
             raise RemovalForgotten(
                 f"this run was reset to a point before the removal, but the record is at {record.phase.value}"
             )
@@ -299,7 +299,7 @@ class Attempt:
         try:
             return await self.read()
         except PreconditionFailed:
-            if self._input.fence.phase in BEFORE_THE_REMOVAL or self.is_deferred:
+            if self._input.fence.phase in REVERSIBLE or self.is_deferred:
                 raise
         await self._must_still_run()
         with suppress(Conflict):
@@ -351,7 +351,12 @@ class _NamespaceIsGone(Exception):
 
 @asynccontextmanager
 async def fenced(
-    tools: Toolbox, input: StepInput, *, changes: bool = True, defer: bool = False, writes_phase: bool = True
+    tools: Toolbox,
+    input: FencedInput,
+    *,
+    changes: bool = True,
+    defer: bool = False,
+    writes_phase: bool = True,
 ) -> AsyncIterator[Attempt]:
     """Hold the record for the duration of one activity attempt.
 

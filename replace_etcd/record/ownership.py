@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 from replace_etcd.errors import EarlierChangesUnknown, LockLost
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.steps import StepInput
+from replace_etcd.models.recovery_steps import FencedInput
 from replace_etcd.step import report_progress
 
 
-def must_know_earlier_changes(input: StepInput) -> None:
+def must_know_earlier_changes(input: FencedInput) -> None:
     """Raise `EarlierChangesUnknown` if a rollback would undo only this run's changes, and miss an earlier run's."""
     fence = input.fence
     if fence.phase is Phase.ROLLING_BACK and fence.continues_earlier_run and not fence.restores_all_changes:

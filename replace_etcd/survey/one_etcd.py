@@ -10,16 +10,11 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
-from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.certificates import check_certificates
 from replace_etcd.preflight.credentials.etcd_access import way_out
 from replace_etcd.preflight.members.cause import warn_of_unread_logs
-from replace_etcd.preflight.members.examination import WaitLimits, examine
+from replace_etcd.preflight.members.examination import WaitLimits, examine, state_of
 from replace_etcd.preflight.members.version import warn_of_etcd_version
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.runtime.gather import gather
@@ -59,22 +54,7 @@ async def examine_once(tools: Toolbox, stateful_set: Object, seconds: float | No
 
     Raises `TimeoutError` after `seconds`, by default `ALL_ANSWERS_SECONDS`.
     """
-    state = PreflightState(
-        tools,
-        ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"]),
-        Findings(),
-        stateful_set=stateful_set,
-        pods={pod["metadata"]["name"]: pod for pod in await pods_of(tools, stateful_set)},
-        container=container_name(stateful_set, tools.settings.container),
-    )
-    state.config_maps = await read_config_maps(
-        tools.cluster,
-        state.namespace,
-        [stateful_set["spec"]["template"]["spec"]],
-        state.container,
-        first_pod=f"{state.stateful_set_name}-0",
-    )
-    state.etcdctl, *_ = accesses(state.etcd_container, tools.settings, state.namespace)
+    state = await state_of(tools, stateful_set)
     async with asyncio.timeout(seconds or ALL_ANSWERS_SECONDS):
         certificates, evidence = await gather(check_certificates(state), _after_election(state))
         evidence = replace(evidence, certificates=certificates)

@@ -11,6 +11,7 @@ from replace_etcd.models.invalid import problems
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.target import ReplacementTarget
@@ -29,10 +30,14 @@ _CODE = re.compile(r"`([^`]+)`|(--\w[\w-]*(?:=[\w.:/-]+)?|\{[^`]*\}|\w+://[^\s`,
 _MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
 
 
-def details(workflow_id: str, request: ReplacementRequest, plan: Plan | None, progress: Progress) -> str:
+def details(
+    workflow_id: str, request: ReplacementRequest | RecoveryRequest, plan: Plan | None, progress: Progress
+) -> str:
     """Render the page of a replacement: the diagnosis, any pending question, the steps, and the plan."""
     target = plan.target if plan else None
     replica = target.replica if target else request.failed_replica or "the failed replica"
+    if isinstance(request, RecoveryRequest):
+        replica = f"the recovery of {plan.recovery.stateful_set if plan and plan.recovery else 'etcd'}"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
     if progress.diagnosis:

@@ -22,10 +22,12 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.janitor import Restored
     from replace_etcd.models.notice import Notice, WaitReason
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.recovery import RecoveryRequest
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult, Step
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
 
+Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
 SEPARATE_EVENTS = {
     "steps",
     "plan",
@@ -56,13 +58,11 @@ class AuditTrail:
         """The number of events, including the events of the runs that this run continues."""
         return self._earlier_events + len(self._events)
 
-    def begin(self, request: ReplacementRequest) -> None:
+    def begin(self, request: ReplacementRequest | RecoveryRequest) -> None:
         """Note the start of one replacement. The events of a dry run are delivered only at its end."""
         self.begin_about(request, request.user_cluster, request.failed_replica)
 
-    def begin_about(
-        self, request: ReplacementRequest | FailedReplicasRequest, where: str, what: str | None, told: int = 0
-    ) -> None:
+    def begin_about(self, request: Request, where: str, what: str | None, told: int = 0) -> None:
         """Note the start of a run for one replica or many. `told` counts the events from before a continue-as-new."""
         self._subject = {"user_cluster": where, "replica": what, "incident": request.incident}
         self._requested_by, self._dry_run = request.requested_by, request.dry_run
@@ -73,9 +73,13 @@ class AuditTrail:
             self.note(kind, **data)
         self.deliver()
 
-    def _note_start(self, request: ReplacementRequest | FailedReplicasRequest) -> None:
+    def _note_start(self, request: Request) -> None:
         submitted, info = request.model_dump(mode="json", exclude_unset=True), workflow.info()
         versions = {"replace-etcd": __version__, "namespace": info.namespace, "task_queue": info.task_queue}
+        if isinstance(request, RecoveryRequest):
+            submitted["action"] = (
+                request.action.value
+            )  # by which the audit tells a recovery from a replacement
         self.note(
             EventKind.STARTED, request=submitted, versions=versions, first_run_id=info.first_execution_run_id
         )

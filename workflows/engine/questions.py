@@ -124,6 +124,13 @@ class Questions:
         self._resolved = self._node_down = None
         return resolution, down
 
+    async def wait_for_node_down(self, limit: timedelta, why: str) -> NodeDown | None:
+        """Wait only for the confirmation that a machine is off; None after a stop, or if nobody answered in time."""
+        await self._ask(
+            NODE_DOWN, ["confirm_node_down", "abort"], limit, lambda: self._node_down is not None, why
+        )
+        return self._node_down
+
     async def _ask(
         self,
         waiting_for: str,

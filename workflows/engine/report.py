@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
+    from replace_etcd.models.recovery import RecoveryRequest
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult, Snapshot
     from replace_etcd.models.steps import RunReference
@@ -46,7 +47,7 @@ class Report:
         self._steps = steps
         self._questions = questions
         self._audit = audit
-        self.request: ReplacementRequest  # set as soon as the input is accepted
+        self.request: ReplacementRequest | RecoveryRequest  # set as soon as the input is accepted
         self.plan: Plan | None = None
         self.snapshot: Snapshot | None = None
         self.new_member_id: str | None = None
@@ -54,7 +55,7 @@ class Report:
         self.outcome: Outcome | None = None
         self._reason = ""
 
-    def begin(self, request: ReplacementRequest) -> None:
+    def begin(self, request: ReplacementRequest | RecoveryRequest) -> None:
         """Set the search attributes by which the replacement is found, and start its audit trail."""
         self.request = request
         workflow.upsert_search_attributes(
@@ -99,7 +100,8 @@ class Report:
 
     async def end_as_cancelled(self, what: str) -> NoReturn:
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
-        self.finish(Outcome.CANCELLED, f"stopped before the removal{self._questions.stopped_by}; {what}")
+        point = "switch" if isinstance(self.request, RecoveryRequest) else "removal"
+        self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}; {what}")
         if workflow.cancellation_reason() is None:
             await request_cancellation()
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
@@ -114,7 +116,7 @@ class Report:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree."""
         self.outcome, self._reason = outcome, reason
         steps, approved = self._steps, self._questions.approved
-        if outcome is Outcome.REPLACED:
+        if outcome in (Outcome.REPLACED, Outcome.RECOVERED):
             steps.enter(Phase.DONE)
         workflow.upsert_search_attributes([OUTCOME.value_set(outcome.value)])
         target = self.plan.target if self.plan else None

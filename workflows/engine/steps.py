@@ -21,9 +21,10 @@ with workflow.unsafe.imports_passed_through():
     from activities.template_guard import GuardActivities as Guard
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase, further
+    from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Step
-    from replace_etcd.models.steps import Fence, LeftInPlace, StepInput, StepResult
+    from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.step import options_of
 
@@ -95,8 +96,12 @@ class Steps:
 
         `previous_run_ids` are the runs whose record this run takes over, and `furthest` is the phase that they reached.
         """
-        self.furthest = further(self.furthest, furthest)
         self.target = target
+        self.inherit(limits, previous_run_ids, furthest)
+
+    def inherit(self, limits: Limits, previous_run_ids: Sequence[str], furthest: Phase) -> None:
+        """Like `bind`, for a run that passes a target to each step itself."""
+        self.furthest = further(self.furthest, furthest)
         self._limits = limits
         self._previous_run_ids = list(previous_run_ids)
 
@@ -236,7 +241,8 @@ class Steps:
             unsettled=[*self._unsettled],
         )
         self._unsettled.append(self._generation)
-        input: Any = options_of(activity).input(target=self.target, fence=fence, **fields)
+        fields = fields if "target" in fields else {"target": self.target, **fields}
+        input: Any = options_of(activity).input(fence=fence, **fields)
         return input  # type: ignore[no-any-return]
 
     async def _run(
@@ -265,7 +271,7 @@ class Steps:
             raise
         finally:
             self._running, self.current = None, None
-        if isinstance(input, StepInput):
+        if isinstance(input, FencedInput):
             self._unsettled.remove(input.fence.generation)
         self._note_success(name, summary, result, restores=options.gives_back)
         return result

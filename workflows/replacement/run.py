@@ -1,7 +1,7 @@
 """One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps."""
 
 from datetime import datetime
-from typing import Any
+from typing import Any, cast
 
 from temporalio import workflow
 
@@ -45,7 +45,7 @@ class Run:
     @property
     def request(self) -> ReplacementRequest:
         """The input of the workflow."""
-        return self.report.request
+        return cast("ReplacementRequest", self.report.request)
 
     @property
     def plan(self) -> Plan:

@@ -18,6 +18,7 @@ from replace_etcd.cluster import (
     Object,
     Patch,
     Sink,
+    Source,
 )
 from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
@@ -206,13 +207,15 @@ class KubernetesCluster:
         *,
         seconds: float,
         silence: float,
+        source: Source | None = None,
     ) -> CommandResult:
         query = [("container", container), ("stdout", "1"), ("stderr", "1")]
+        query += [("stdin", "1")] if source else []
         query += [("command", part) for part in command]
         path = POD.path(namespace, pod, "exec") + "?" + urlencode(query)
         received: dict[int, bytearray] = {STDERR: bytearray(), STATUS: bytearray()}
         try:
-            async with aclosing(self._websockets.frames(path, seconds, silence)) as frames:
+            async with aclosing(self._websockets.frames(path, seconds, silence, source)) as frames:
                 async for channel, data in frames:
                     if channel == STDOUT:
                         await sink(data)
@@ -224,6 +227,16 @@ class KubernetesCluster:
                     f"{command[0]} in pod {pod}: the connection broke before the command ended ({error})"
                 ) from error
         return command_result(command[0], received[STDERR], received[STATUS])
+
+    async def feed(
+        self, namespace: str, pod: str, container: str, command: list[str], source: Source, *, seconds: float
+    ) -> CommandResult:
+        async def discard(_: bytes) -> None:
+            pass
+
+        return await self.stream(
+            namespace, pod, container, command, discard, seconds=seconds, silence=seconds, source=source
+        )
 
     async def read_log(
         self,

@@ -9,12 +9,14 @@ from contextlib import asynccontextmanager
 
 import aiohttp
 
+from replace_etcd.cluster import Source
 from replace_etcd.errors import NotSent, NotStarted, Unauthenticated
 from replace_etcd.kubernetes.client.api_server import RATE_LIMIT
 from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 HANDSHAKE_SECONDS = 10.0
+STDIN = b"\0"
 
 
 class WebSockets:
@@ -25,7 +27,7 @@ class WebSockets:
         self._limit = limit
 
     async def frames(
-        self, path: str, seconds: float, silence: float
+        self, path: str, seconds: float, silence: float, source: Source | None = None
     ) -> AsyncGenerator[tuple[int, bytes], None]:
         """Yield the channel and the data of each frame; raise `ConnectionBroken` if the stream does not end normally.
 
@@ -33,7 +35,7 @@ class WebSockets:
         """
         end = asyncio.get_running_loop().time() + seconds
         try:
-            async with self._open(path, min(seconds, HANDSHAKE_SECONDS)) as socket:
+            async with self._open(path, min(seconds, HANDSHAKE_SECONDS)) as socket, _sending(socket, source):
                 while message := await _next_message(socket, silence, end):
                     if message.type is aiohttp.WSMsgType.BINARY and len(message.data) > 1:
                         yield message.data[0], message.data[1:]
@@ -62,6 +64,28 @@ class WebSockets:
 
 class ConnectionBroken(Exception):
     """The WebSocket connection broke or timed out."""
+
+
+@asynccontextmanager
+async def _sending(socket: aiohttp.ClientWebSocketResponse, source: Source | None) -> AsyncIterator[None]:
+    """Send the command's input during the block. If that fails, close the socket: the command would wait for ever."""
+    if source is None:
+        yield
+        return
+
+    async def send() -> None:
+        try:
+            async for chunk in source:
+                await socket.send_bytes(STDIN + chunk)
+        except (aiohttp.ClientError, OSError):
+            await socket.close()
+
+    task = asyncio.create_task(send())
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
 
 
 async def _next_message(

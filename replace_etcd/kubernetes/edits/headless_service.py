@@ -11,6 +11,7 @@ import shlex
 from replace_etcd.cluster import SERVICE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, touch, untouch
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
@@ -29,13 +30,13 @@ def is_ours_to_restore(service: Object) -> bool:
     return OURS in (service["metadata"].get("annotations") or {})
 
 
-async def publish_all_pods(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
+async def publish_all_pods(tools: Toolbox, permit: ChangePermit, target: Target) -> None:
     """Set `publishNotReadyAddresses` on the target's Service; do nothing if the plan does not require it."""
     if name := target.service_to_widen:
         await guarded_patch(tools, permit, SERVICE, name, target.user_cluster, change=_widened)
 
 
-async def restore_headless_service(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
+async def restore_headless_service(tools: Toolbox, permit: ChangePermit, target: Target) -> None:
     """Remove `publishNotReadyAddresses` from the Service if a replacement has set it.
 
     The Service is written even if it was not changed. That changes its resourceVersion, so that a delayed patch from a

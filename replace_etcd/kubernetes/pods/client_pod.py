@@ -16,7 +16,8 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     credentials_of_client,
 )
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
+from replace_etcd.models.recovery import Target
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
 
 CONTAINER = "etcdctl"
@@ -27,12 +28,12 @@ def client_pod_name(settings: Settings) -> str:
     return f"{settings.utility_name_prefix}-client"
 
 
-def access_in_client_pod(target: ReplacementTarget, settings: Settings) -> EtcdctlAccess:
+def access_in_client_pod(target: Target, settings: Settings) -> EtcdctlAccess:
     """Return the `etcdctl` options for the client Pod, which mounts the same files as the utility Pod."""
     return access_in_utility_pod(target, settings)
 
 
-def client_pod(target: ReplacementTarget, settings: Settings, record: Object) -> Object:
+def client_pod(target: Target, settings: Settings, record: Object) -> Object:
     """Return the manifest of the client Pod, which may run on any node that accepts etcd's pods."""
     metadata = record["metadata"]
     owner = {
@@ -71,7 +72,7 @@ def is_owned_by_record(pod: Object, settings: Settings) -> bool:
     return any((owner["kind"], owner["name"]) == ("ConfigMap", settings.record) for owner in owners)
 
 
-def can_be_used(pod: Object, target: ReplacementTarget) -> bool:
+def can_be_used(pod: Object, target: Target) -> bool:
     """Whether an existing client Pod is Ready or starting, and mounts the Secret named in the plan.
 
     The Pod has no readiness probe: if it is Running but not Ready, its node is dead or its container has exited.

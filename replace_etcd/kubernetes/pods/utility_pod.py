@@ -10,6 +10,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.data_directory import reaches_data
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.settings import Settings
 
@@ -47,7 +48,7 @@ def uses_data(pod: Object, target: ReplacementTarget) -> bool:
     return reaches_data(pod, target.data_volume, [target.data_path, target.log_path], node=target.node)
 
 
-def access_in_utility_pod(target: ReplacementTarget, settings: Settings) -> EtcdctlAccess:
+def access_in_utility_pod(target: Target, settings: Settings) -> EtcdctlAccess:
     """Return the `etcdctl` options for a Pod of ours, which has no `ETCDCTL_*` variables to unset."""
     update: Object = {"clear": [], "already_set": []}
     if target.client_secret:
@@ -57,7 +58,7 @@ def access_in_utility_pod(target: ReplacementTarget, settings: Settings) -> Etcd
     return (target.etcdctl or documented_access(settings)).model_copy(update=update)
 
 
-def credentials_of_client(target: ReplacementTarget) -> list[Object]:
+def credentials_of_client(target: Target) -> list[Object]:
     """Return the variable that names the file with root's password, if `client_secret` has one."""
     file = f"{CLIENT_DIRECTORY}/{target.client_password_key}"
     return [{"name": PASSWORD_FILE, "value": file}] if target.client_password_key else []
@@ -91,14 +92,14 @@ def utility_pod(
             "nodeSelector": {HOSTNAME: target.node_hostname}
             if target.node_hostname and not target.utility_node
             else {},
-            "affinity": _node_affinity(target.utility_node or target.node),
-            "tolerations": _tolerations(target),
+            "affinity": node_affinity(target.utility_node or target.node),
+            "tolerations": tolerations_of(target),
             **common_pod_fields(target),
         },
     }
 
 
-def common_pod_fields(target: ReplacementTarget) -> Object:
+def common_pod_fields(target: Target) -> Object:
     """Return the spec fields that all our Pods share, so that they are admitted wherever etcd's pods are."""
     context = target.security_contexts.get("pod")
     return {
@@ -110,7 +111,7 @@ def common_pod_fields(target: ReplacementTarget) -> Object:
     }
 
 
-def common_container_fields(target: ReplacementTarget, settings: Settings) -> Object:
+def common_container_fields(target: Target, settings: Settings) -> Object:
     """Return the container fields that all our Pods share. They run as etcd's user, to read and delete its files."""
     context = target.security_contexts.get("container", {})
     if target.image_user and "runAsUser" not in target.security_contexts.get("pod", {}) | context:
@@ -151,14 +152,14 @@ def where_to_copy(image: str) -> str:
     )
 
 
-def _node_affinity(name: str) -> Object:
+def node_affinity(name: str) -> Object:
     """Return an affinity that selects the node by name, since the label `kubernetes.io/hostname` may not be unique."""
     field = {"key": "metadata.name", "operator": "In", "values": [name]}
     terms = {"nodeSelectorTerms": [{"matchFields": [field]}]}
     return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-def _tolerations(target: ReplacementTarget) -> list[Object]:
+def tolerations_of(target: Target) -> list[Object]:
     """Return the vendor's tolerations and the failed pod's, so that the utility Pod can run on the same node."""
     own = [
         _toleration("node.kubernetes.io/not-ready", "NoExecute", 300),
@@ -192,7 +193,7 @@ def _volumes(target: ReplacementTarget) -> list[Object]:
     ]
 
 
-def certificate_mounts(target: ReplacementTarget, settings: Settings) -> list[Object]:
+def certificate_mounts(target: Target, settings: Settings) -> list[Object]:
     """Return the mounts for etcd's certificates, and for root's credentials if a separate Secret provides them."""
     mount = {"name": "certificates", "mountPath": settings.certificates_directory}
     documented = [mount] if target.certificates_secret else []
@@ -201,7 +202,7 @@ def certificate_mounts(target: ReplacementTarget, settings: Settings) -> list[Ob
     return [*(own or documented), *(of_root if target.client_secret else [])]
 
 
-def certificate_sources(target: ReplacementTarget) -> list[Object]:
+def certificate_sources(target: Target) -> list[Object]:
     """Return the volumes for the mounts of `certificate_mounts`."""
     secret = {"secretName": target.certificates_secret, "defaultMode": 420}
     documented = [{"name": "certificates", "secret": secret}] if target.certificates_secret else []
@@ -213,7 +214,7 @@ def certificate_sources(target: ReplacementTarget) -> list[Object]:
     ]
 
 
-def _certificates(target: ReplacementTarget) -> dict[str, Object]:
+def _certificates(target: Target) -> dict[str, Object]:
     """Return the etcd container's certificate volumes, keyed by their names in the utility Pod."""
     volumes = enumerate(target.certificate_volumes)
     return {f"certificates-{number}" if number else "certificates": volume for number, volume in volumes}

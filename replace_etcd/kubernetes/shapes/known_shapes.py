@@ -74,6 +74,8 @@ class KnownShape:
     """The Secret with root's certificate, which no etcd pod mounts; `{stateful_set}` is the StatefulSet's name."""
     issued_client_secret: str = ""
     """That Secret if cert-manager issues the certificates. The pods then mount theirs through a projected volume."""
+    clients: tuple[str, ...] = ()
+    """The workloads in etcd's namespace that use etcd, whether or not their manifests show that."""
 
 
 SHAPES = (
@@ -133,7 +135,7 @@ SHAPES = (
     KnownShape("vcluster", label=("app", "vcluster-etcd")),
     KnownShape("kcp", label=("app.kubernetes.io/name", "kcp")),
     KnownShape("Karmada", command="/karmada", variable="KARMADA_ETCD_NAME"),
-    KnownShape(KUBECEPTION, called="kube-etcd"),
+    KnownShape(KUBECEPTION, called="kube-etcd", clients=("kube-apiserver", "gke-master-etcd-maintenance")),
 )
 
 

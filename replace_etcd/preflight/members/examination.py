@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from replace_etcd.cluster import NODE, STATEFUL_SET
+from replace_etcd.cluster import NODE, STATEFUL_SET, Object
 from replace_etcd.diagnosis.collect import (
     collect_member,
     collect_node,
@@ -27,12 +27,19 @@ from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, MemberDiagnosis
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.etcd_access import try_other_accesses
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
 
 TRIES = 2  # a single lost connection does not mean that the member has failed
 
@@ -60,6 +67,24 @@ class Examination:
     evidence: Evidence
     locked: list[str]
     """The pods whose members answer `member list` but not `endpoint status`, as during a defragmentation."""
+
+
+async def state_of(tools: Toolbox, stateful_set: Object) -> PreflightState:
+    """Return what `examine` needs to know about a StatefulSet, for callers that run no preflight."""
+    state = PreflightState(
+        tools,
+        ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"]),
+        Findings(),
+        stateful_set=stateful_set,
+        pods={pod["metadata"]["name"]: pod for pod in await pods_of(tools, stateful_set)},
+        container=container_name(stateful_set, tools.settings.container),
+    )
+    specs = [stateful_set["spec"]["template"]["spec"]]
+    state.config_maps = await read_config_maps(
+        tools.cluster, state.namespace, specs, state.container, first_pod=first_pod(stateful_set)
+    )
+    state.etcdctl, *_ = accesses(state.etcd_container, tools.settings, state.namespace)
+    return state
 
 
 async def examine(

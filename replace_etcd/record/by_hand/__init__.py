@@ -11,6 +11,7 @@ from replace_etcd.models.result import one_line
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
 from replace_etcd.record.by_hand.names import basics
+from replace_etcd.record.by_hand.recovery import recovery_instructions
 from replace_etcd.record.by_hand.rollback import Rollback
 from replace_etcd.record.by_hand.shell import (
     Step,
@@ -50,6 +51,8 @@ STOPPED_UNKNOWN = (
 
 def instructions(record: Record, settings: Settings) -> str:
     """Return the manual instructions for the record's phase, as a shell script with comments."""
+    if record.recovery:
+        return recovery_instructions(record, record.recovery, settings)
     return "\n\n".join([_opening(record, settings), _state(record), numbered(_steps(record, settings))])
 
 

@@ -140,5 +140,6 @@ def test_every_outcome_has_its_exit_code() -> None:
         Outcome.CANCELLED: 5,
         Outcome.LEFT_INCOMPLETE: 6,
         Outcome.INTERRUPTED: 6,
+        Outcome.RECOVERED: 0,
     }
     assert set(OF_OUTCOME) == set(Outcome)

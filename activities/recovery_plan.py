@@ -1,0 +1,199 @@
+"""The first step of a recovery: checks what Kubernetes and the members show, and changes nothing."""
+
+from datetime import UTC, datetime
+
+from temporalio import activity
+
+from replace_etcd.cluster import CLAIM, CONFIG_MAP, Object
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.edits.scale import size_of
+from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.ordinals import first_ordinal
+from replace_etcd.kubernetes.pods.member_pods import claim_names
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Plan, Resume
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.members.examination import WaitLimits, examine, state_of
+from replace_etcd.preflight.plan import summary
+from replace_etcd.preflight.state import Findings
+from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
+from replace_etcd.recovery import for_recovery
+from replace_etcd.recovery.answers import ANSWER_SECONDS
+from replace_etcd.recovery.findings import HAS_QUORUM, NEEDED
+from replace_etcd.recovery.target import plan_target
+from replace_etcd.step import step
+from replace_etcd.temporal.runs import Chain
+from replace_etcd.toolbox import Toolbox
+
+LASTING = (Cause.IMAGE, Cause.CONFIGURATION, Cause.CERTIFICATE)
+"""The causes for which a member would not start on restored data either."""
+
+
+class RecoveryPlanActivities:
+    """The step that plans a recovery."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        self._replacement_record = tools.settings.record
+        self._tools = for_recovery(tools)
+
+    @step(attempt=120, total=300, interruptible=True)
+    async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
+        """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
+        findings = Findings()
+        plan = await self._unfinished(request, findings)
+        if plan is None and not findings.refused:
+            plan = await self._plan(request, findings)
+        plan = (plan or _plan()).model_copy(update={"checks": findings.checks})
+        return PreflightResult(plan=plan, note=summary(findings.checks))
+
+    async def _plan(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+        tools, namespace = self._tools, request.user_cluster
+        found = await find_stateful_set(tools, namespace, named=request.stateful_set, replica=request.source)
+        if found.stateful_set is None:
+            findings.refuse("StatefulSet", found.why_not, found.way_out)
+            return None
+        size = await self._size_of(found.stateful_set)
+        if not size:
+            findings.refuse(
+                "StatefulSet", "it is scaled to 0, and has no claims", "scale it to its former size"
+            )
+            return None
+        await self._check_replacement(namespace, findings)
+        await self._check_settings(request, findings)
+        state = await state_of(
+            tools, found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
+        )
+        state.findings = findings
+        state.request = state.request.model_copy(update={"client_secret": request.client_secret})
+        diagnosis = diagnose((await examine(state, WaitLimits(ANSWER_SECONDS))).evidence)
+        _check_diagnosis(findings, request, diagnosis, size)
+        target = (
+            None
+            if findings.refused
+            else await plan_target(state, request, activity.info().workflow_run_id or "")
+        )
+        if target and request.action is not Action.RESTORE:
+            _check_mountable(findings, target)
+        if target and request.source and request.source not in [member.pod for member in target.members]:
+            findings.refuse(
+                "source", f"{target.stateful_set} has no pod {request.source}", "name one of its pods"
+            )
+        return _plan(diagnosis=diagnosis, recovery=None if findings.refused else target)
+
+    async def _size_of(self, stateful_set: Object) -> int:
+        """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
+        metadata, size = stateful_set["metadata"], size_of(stateful_set)
+        if size:
+            return size
+        while names := claim_names(stateful_set, f"{metadata['name']}-{first_ordinal(stateful_set) + size}"):
+            if await self._tools.cluster.get(CLAIM, names[0], metadata["namespace"]) is None:
+                break
+            size += 1
+        return size
+
+    async def _record(self, name: str, namespace: str) -> Record | None:
+        found = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
+        return Record.from_data(found["data"]) if found else None
+
+    async def _state_of(self, record: Record) -> Chain:
+        """Temporal allows one open run for each workflow ID, so a record with this run's ID is of a closed run."""
+        here, info = self._tools.temporal, activity.info()
+        is_earlier_run = record.belongs_to(
+            here.cluster_id, here.namespace, info.workflow_id or "", record.first_run_id
+        )
+        return Chain.CLOSED if record.outcome or is_earlier_run else await self._tools.runs.state_of(record)
+
+    async def _unfinished(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+        name, record = (
+            "no other recovery",
+            await self._record(self._tools.settings.record, request.user_cluster),
+        )
+        if record is None or record.recovery is None:
+            findings.ok(name, "no recovery has a record in this namespace")
+            return None
+        chain, holder = await self._state_of(record), f" of {record.held_by}" if record.held_by else ""
+        evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
+        if chain is Chain.UNKNOWN and not request.take_over:
+            findings.refuse(
+                name, f"{evidence}; its Temporal cannot be asked", "if that run is gone, add --take-over WHY"
+            )
+        elif chain not in (Chain.CLOSED, Chain.UNKNOWN):
+            findings.refuse(
+                name,
+                evidence,
+                WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"]),
+            )
+        else:
+            findings.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
+            runs = [*record.previous_run_ids, record.first_run_id]
+            resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
+            return _plan(recovery=record.recovery, resume=resume)
+        return None
+
+    async def _check_replacement(self, namespace: str, findings: Findings) -> None:
+        """A replacement that is not on hold could wipe a volume, or change the members of the new cluster."""
+        name, record = "no running replacement", await self._record(self._replacement_record, namespace)
+        if record is None:
+            findings.ok(name, "no replacement has a record in this namespace")
+            return
+        evidence = (
+            f"the replacement of {record.replica} ({record.workflow_id}) is in phase {record.phase.value}"
+        )
+        if record.phase is Phase.HELD or await self._state_of(record) is not Chain.RUNNING:
+            findings.warn(name, evidence, "do not continue that replacement before the recovery has ended")
+        else:
+            stop = f"temporal workflow terminate --workflow-id {record.workflow_id}"
+            findings.refuse(
+                name, evidence, WayOut(sentence="wait until it holds, or end it", commands=[stop])
+            )
+
+    async def _check_settings(self, request: RecoveryRequest, findings: Findings) -> None:
+        if stopped := await stop_reason(self._tools):
+            findings.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery")
+        if request.action is Action.RESTORE and self._tools.settings.snapshot_dir is None:
+            evidence = (
+                "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the worker cannot keep a snapshot of the source"
+            )
+            findings.refuse("snapshot directory", evidence, "set it for the worker, or use --local")
+
+
+def _plan(**fields: object) -> Plan:
+    return Plan.model_validate({"checks": [], "actions": [], "made_at": datetime.now(UTC), **fields})
+
+
+def _check_diagnosis(
+    findings: Findings, request: RecoveryRequest, diagnosis: EtcdDiagnosis, size: int
+) -> None:
+    is_healthy = diagnosis.cure is Cure.NONE_NEEDED
+    if request.action is Action.DELETE_OLD_DATA:
+        findings.judge(
+            "health", is_healthy, diagnosis.summary, "keep the old data until every member is healthy"
+        )
+    elif request.action is Action.UNDO:
+        findings.warn(
+            "lost writes", "everything written since the recovery is set aside, and the quorum is lost again"
+        )
+    elif diagnosis.cure is Cure.UNKNOWN:
+        findings.refuse(
+            NEEDED, "it is not certain that the quorum is lost", "fix what keeps the members from being asked"
+        )
+    elif is_healthy and not request.from_snapshot:
+        findings.refuse(NEEDED, f"etcd {HAS_QUORUM}, if one fails", "nothing is to be recovered")
+    elif lasting := [member for member in diagnosis.failed if member.cause in LASTING]:
+        report = findings.refuse if size - len(lasting) < quorum(size) else findings.warn
+        report(
+            "start of the members",
+            "; ".join(map(str, lasting)),
+            lasting[0].way_out or "a restore does not cure this",
+        )
+
+
+def _check_mountable(findings: Findings, target: RecoveryTarget) -> None:
+    if pods := [each.pod for each in target.members if each.needs_volume or each.is_exclusive]:
+        way_out = "bring a lost node back; a ReadWriteOncePod claim can be mounted once its pod is gone"
+        findings.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", way_out)

@@ -1,0 +1,217 @@
+"""Stops and starts etcd's clients and members. Each workload's size is kept in an annotation on that workload."""
+
+from contextlib import suppress
+from functools import partial
+
+from replace_etcd.cluster import LEASE, NODE, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.edits.scale import scaled_back, scaled_to_zero
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
+from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
+from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery_steps import RecoveryInput
+from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery import for_recovery
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.clients import SCALABLE
+from replace_etcd.recovery.pod import member_pod, owner_of
+from replace_etcd.recovery.pods import delete_pod
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.toolbox import Toolbox
+
+MEMBER_GRACE_SECONDS = 5
+"""Without a quorum a member has nothing to hand over, and neither etcd nor a preStop hook would end by itself."""
+OBSERVED_SECONDS = 5.0
+
+
+class RecoveryWorkloadActivities:
+    """Steps that scale workloads."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        self._tools = for_recovery(tools)
+
+    @step("stop etcd's clients", attempt=300, total=600, interruptible=True, undo=("start_clients",))
+    async def stop_clients(self, input: RecoveryInput) -> StepResult:
+        """Scale each client to 0, and wait for its pods. Idempotent: a stopped client keeps its noted size.
+
+        A pod that stays is only named: after the revision bump it has to read everything again anyway.
+        """
+        async with fenced(self._tools, input) as attempt:
+            staying = await gather(*(self._stop_client(attempt, client) for client in input.target.clients))
+        still = ", ".join(pod for pods in staying for pod in pods)
+        stopped = ", ".join(map(str, input.target.clients)) or "none was found"
+        return StepResult(note=f"{stopped}; still terminating: {still}" if still else stopped)
+
+    @step("start etcd's clients", attempt=120, gives_back=True, priority=FIRST)
+    async def start_clients(self, input: RecoveryInput) -> StepResult:
+        """Scale each client back, and restore the Service. Idempotent: only an annotated workload is changed."""
+        async with fenced(self._tools, input) as attempt:
+            for each in input.target.clients:
+                await guarded_patch(
+                    self._tools, attempt, SCALABLE[each.kind], each.name, each.namespace, change=scaled_back
+                )
+            await restore_headless_service(self._tools, attempt, input.target)
+        return StepResult(note=", ".join(map(str, input.target.clients)))
+
+    @step("stop every member of {target.stateful_set}", attempt=240, total=600, undo=("start_members",))
+    async def stop_members(self, input: RecoveryInput) -> StepResult:
+        """Scale etcd to 0, and wait until its pods are gone. Idempotent: the noted size stays.
+
+        A pod on a lost node is deleted by force, unless that node has answered since somebody confirmed that it is off.
+        """
+        tools, target = self._tools, input.target
+        async with fenced(tools, input) as attempt:
+            await gather(*map(self._must_still_be_lost, target.lost_nodes))
+            found = await read_stateful_set(tools, target)
+            await guarded_patch(
+                tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=found
+            )
+            lost = {node.name for node in target.lost_nodes}
+            pods = await pods_of(
+                tools, found
+            )  # under OrderedReady the controller would wait for pods that are not Ready
+            graces = [0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS for pod in pods]
+            await gather(
+                *(
+                    delete_pod(tools.cluster, attempt, pod, grace=grace)
+                    for pod, grace in zip(pods, graces, strict=True)
+                )
+            )
+            found = await read_stateful_set(tools, target)
+            if found["spec"]["replicas"]:
+                raise PreconditionFailed(
+                    f"somebody has scaled {target.stateful_set} up again: pause its controller"
+                )
+            if await pods_of(tools, found):
+                raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
+        return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods))
+
+    @step("start the members of {target.stateful_set}", attempt=240, gives_back=True, priority=FIRST)
+    async def start_members(self, input: RecoveryInput) -> LeftInPlace:
+        """Create the pods, scale etcd back, and hand the pods to the StatefulSet. A rollback creates the former pods.
+
+        Idempotent: existing pods are kept, and only the record's pods get another owner.
+        """
+        tools, target = self._tools, input.target
+        is_rollback = input.fence.phase is Phase.ROLLING_BACK
+        members = [each for each in target.members if not is_rollback or (each.has_pod and each.node)]
+        async with fenced(tools, input) as attempt:
+            if not is_rollback:
+                await publish_all_pods(tools, attempt, target)
+            found = await read_stateful_set(tools, target)
+            problems = await gather(*(self._create_pod(attempt, found, member) for member in members))
+            change = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
+            scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=change) or found
+            await self._until_observed(scaled)
+            for member in members:
+                await guarded_patch(
+                    tools,
+                    attempt,
+                    POD,
+                    member.pod,
+                    target.user_cluster,
+                    change=partial(self._handed_to, found),
+                )
+        return LeftInPlace(
+            note=", ".join(each.pod for each in members), left=[each for each in problems if each]
+        )
+
+    async def _stop_client(self, attempt: Attempt, client: Client) -> list[str]:
+        """Return the pods that have not ended in time."""
+        cluster, kind = self._tools.cluster, SCALABLE[client.kind]
+        found = await guarded_patch(
+            self._tools, attempt, kind, client.name, client.namespace, change=scaled_to_zero
+        )
+        if found is None:
+            return []
+        selector, staying = found["spec"]["selector"], list[str]()
+
+        async def stop(pod: Object) -> None:
+            try:
+                await delete_pod(cluster, attempt, pod)
+            except (NotYet, Forbidden):
+                staying.append(pod["metadata"]["name"])
+
+        report_progress(f"waiting until the pods of {client} have ended")
+        with suppress(Forbidden):  # the controller stops them without us
+            pods = [
+                pod
+                for pod in await cluster.find(POD, client.namespace)
+                if matches_labels(selector, labels_of(pod))
+            ]
+            await gather(*(stop(pod) for pod in pods if _belongs_to(pod, client)))
+        return staying
+
+    async def _must_still_be_lost(self, lost: LostNode) -> None:
+        if " " in lost.name:  # a description: no node can use the volume, and the volume names none
+            return
+        node = await self._tools.cluster.get(NODE, lost.name)
+        lease = lease_renewed_at(await self._tools.cluster.get(LEASE, lost.name, NODE_LEASES))
+        if node is not None and (node_is_ready(node) or lease != lost.lease):
+            raise PreconditionFailed(
+                f"node {lost.name} has answered since the plan was made, and may have newer data"
+            )
+
+    async def _create_pod(self, attempt: Attempt, stateful_set: Object, member: RecoveryMember) -> str:
+        """Return why the pod is left to the controller, which may do no better; empty if the pod exists."""
+        cluster, namespace = self._tools.cluster, stateful_set["metadata"]["namespace"]
+        pod = await cluster.get(POD, member.pod, namespace)
+        is_condemned = (
+            pod is not None
+            and not stateful_set["spec"]["replicas"]
+            and not is_owned_by_record(pod, self._tools.settings)
+        )
+        if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
+            try:
+                await delete_pod(cluster, attempt, pod, grace=MEMBER_GRACE_SECONDS)
+            except NotYet:
+                return f"the former pod {member.pod} does not terminate"
+        elif pod is not None:
+            return ""
+        record, _ = await attempt.read()
+        await attempt.check_before_change()
+        try:
+            with suppress(Conflict):
+                await cluster.create(POD, member_pod(stateful_set, member, record), namespace)
+        except (Forbidden, Invalid) as error:
+            return f"pod {member.pod} could not be created: {error}"
+        finally:
+            attempt.settled()
+        return ""
+
+    async def _until_observed(self, stateful_set: Object) -> None:
+        """A controller that still sees 0 replicas would delete the pods that it is handed."""
+        name, namespace, generation = (
+            stateful_set["metadata"][key] for key in ("name", "namespace", "generation")
+        )
+
+        def is_observed(now: Object | None) -> bool:
+            return now is None or (now.get("status") or {}).get("observedGeneration", 0) >= generation
+
+        with suppress(NotYet):  # an older controller writes no status while it cannot create its pods
+            await self._tools.cluster.wait_for(
+                STATEFUL_SET, name, namespace, is_observed, seconds=OBSERVED_SECONDS
+            )
+
+    def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
+        is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
+        return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
+
+
+def _name(target: RecoveryTarget) -> tuple[str, str]:
+    return target.stateful_set, target.user_cluster
+
+
+def _belongs_to(pod: Object, client: Client) -> bool:
+    """Selectors may overlap. A Deployment's pods are owned by a ReplicaSet, whose name ends with a hash."""
+    return any(
+        client.name == (each["name"].rpartition("-")[0] if each["kind"] == "ReplicaSet" else each["name"])
+        for each in pod["metadata"].get("ownerReferences") or []
+    )

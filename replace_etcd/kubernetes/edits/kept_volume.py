@@ -1,0 +1,37 @@
+"""Keeps the PersistentVolume on a lost node when its claim is deleted."""
+
+from replace_etcd.cluster import VOLUME, Object, Patch
+from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, replaced, tested
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
+from replace_etcd.toolbox import Toolbox
+
+POLICY = "persistentVolumeReclaimPolicy"
+
+
+async def keep_volume(tools: Toolbox, permit: ChangePermit, name: str, claim: str, node: str) -> None:
+    """Set the volume's reclaim policy to Retain, so that it outlives its claim; annotate the original policy."""
+
+    def decide(found: Object | None) -> Patch:
+        if found is None:
+            return []
+        policy, annotations = found["spec"][POLICY], found["metadata"].get("annotations") or {}
+        why = (
+            f"{claim} until {node} was lost; its reclaim policy was {policy}."
+            " Delete this volume when nobody needs its data."
+        )
+        noted = {KEPT_FOR: why, **annotations}
+        if policy == RETAIN and noted == annotations:
+            return []
+        return [
+            tested(f"/spec/{POLICY}", policy),
+            replaced(f"/spec/{POLICY}", RETAIN),
+            added("/metadata/annotations", noted),
+        ]
+
+    await guarded_patch(tools, permit, VOLUME, name, None, change=decide)
+    volume = await tools.cluster.get(VOLUME, name)
+    if volume is not None and volume["spec"][POLICY] != RETAIN:
+        raise NotYet(
+            f"somebody reverted the reclaim policy of PersistentVolume {name}, so its claim was not deleted"
+        )

@@ -1,0 +1,44 @@
+"""The patches that scale a workload to zero and back; no I/O. Annotations keep what has to be restored.
+
+With `whenScaled: Delete`, scaling a StatefulSet down would delete its claims. The policy changes in the same patch as
+the size, so that the controller never sees one change without the other.
+"""
+
+from replace_etcd.cluster import Object, Patch
+from replace_etcd.kubernetes.edits.patches import added
+
+REPLICAS = "replace-etcd/replicas-before-restore"
+WHEN_SCALED = "replace-etcd/when-scaled-before-restore"
+POLICY = "persistentVolumeClaimRetentionPolicy"
+
+
+def size_of(workload: Object) -> int:
+    """The number of replicas; for a workload that a recovery has stopped, the number before that."""
+    return int(workload["spec"].get("replicas", 1) or _annotations(workload).get(REPLICAS, 0))
+
+
+def scaled_to_zero(workload: Object | None) -> Patch:
+    """Return the patch that stops the workload; empty if it has no replicas."""
+    if workload is None or not workload["spec"].get("replicas", 1):
+        return []
+    noted, patch = {REPLICAS: str(size_of(workload))}, [added("/spec/replicas", 0)]
+    if (workload["spec"].get(POLICY) or {}).get("whenScaled") == "Delete":
+        noted[WHEN_SCALED] = "Delete"
+        patch.append(added(f"/spec/{POLICY}/whenScaled", "Retain"))
+    return [*patch, added("/metadata/annotations", _annotations(workload) | noted)]
+
+
+def scaled_back(workload: Object | None, at_least: int = 0) -> Patch:
+    """Return the patch that undoes `scaled_to_zero`. A size that somebody else has set since then stays."""
+    if workload is None:
+        return []
+    noted, size = _annotations(workload), size_of(workload) or at_least
+    patch = [] if size == workload["spec"].get("replicas", 1) else [added("/spec/replicas", size)]
+    if WHEN_SCALED in noted:
+        patch.append(added(f"/spec/{POLICY}/whenScaled", noted[WHEN_SCALED]))
+    others = {key: value for key, value in noted.items() if key not in (REPLICAS, WHEN_SCALED)}
+    return patch if others == noted else [*patch, added("/metadata/annotations", others)]
+
+
+def _annotations(workload: Object) -> dict[str, str]:
+    return workload["metadata"].get("annotations") or {}

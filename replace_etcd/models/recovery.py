@@ -1,0 +1,207 @@
+"""The input, the target and the plan of `RecoverEtcd`, which recovers an etcd cluster that has lost its quorum."""
+
+from enum import StrEnum
+from typing import Annotated, Any, Self
+
+from pydantic import Field, StringConstraints, model_validator
+
+from replace_etcd.models import Input, Message
+from replace_etcd.models.data_volume import Claim, HostPath
+from replace_etcd.models.request import (
+    WRITABLE,
+    Approval,
+    FreeText,
+    Limits,
+    Namespace,
+    ReplicaName,
+    SecretName,
+    StatefulSetName,
+)
+from replace_etcd.models.target import (
+    CredentialsPart,
+    EtcdctlAccess,
+    IfSet,
+    ReplacementTarget,
+    UtilityPodPart,
+)
+
+WORKFLOW_TYPE = "RecoverEtcd"
+ID_PREFIX = "recover-etcd."
+RECORD_SUFFIX = "-recovery"
+"""Follows the name of a replacement's record. A recovery has its own record: a replacement may be on hold meanwhile."""
+THE_FILE = "the snapshot file"
+
+
+class Action(StrEnum):
+    """What a recovery does."""
+
+    RESTORE = "restore"
+    UNDO = "undo"
+    """Return to the data that the last restore has kept."""
+    DELETE_OLD_DATA = "delete_old_data"
+
+
+class RecoveryRequest(Input):
+    """The input of `RecoverEtcd`. Without `source` or `from_snapshot`, the newest data of any member is restored."""
+
+    user_cluster: Namespace = Field(description="namespace of the etcd pods")
+    stateful_set: StatefulSetName | None = None
+    action: Action = Action.RESTORE
+    source: ReplicaName | None = Field(default=None, description="the pod whose data is restored")
+    from_snapshot: (
+        Annotated[str, StringConstraints(min_length=1, max_length=4096, pattern=WRITABLE)] | None
+    ) = Field(default=None, description="a snapshot file in the worker's snapshot directory")
+    incident: FreeText | None = None
+    requested_by: FreeText | None = None
+    reason: FreeText | None = None
+    dry_run: bool = False
+    limits: Limits = Limits()
+    client_secret: SecretName | None = None
+    take_over: FreeText | None = Field(
+        default=None,
+        description="why the record of a recovery whose Temporal does not answer may be taken over",
+    )
+
+    @property
+    def failed_replica(self) -> None:
+        """The audit and the search attributes name no replica: a recovery concerns every member."""
+
+    @model_validator(mode="after")
+    def _has_one_source(self) -> Self:
+        if self.source and self.from_snapshot:
+            raise ValueError("source and from_snapshot exclude each other")
+        if (self.source or self.from_snapshot) and self.action is not Action.RESTORE:
+            raise ValueError(f"the action {self.action.value} takes neither source nor from_snapshot")
+        return self
+
+
+class RecoveryApproval(Approval):
+    """The argument of the update `approve` of a recovery."""
+
+    confirm: FreeText = Field(default="", description="the name of etcd's StatefulSet, typed by the approver")
+
+
+class LostNode(Message):
+    """A node that is not Ready or was deleted, on which a member may still run."""
+
+    name: str
+    lease: str = ""
+    """When the node last renewed its Lease. A confirmation that the machine is off expires if this changes."""
+
+
+class RecoveryMember(Message):
+    """One replica: its identity in the new cluster, and where its data is."""
+
+    pod: str
+    name: str
+    peer_url: str
+    """Empty until the examination, if the pod template does not show the URL."""
+    client_url: str = ""
+    volume: HostPath | Claim
+    data_path: str
+    log_path: str = ""
+    node: str = ""
+    """Empty until a Pod that mounts the volume has been scheduled."""
+    pod_ip: str = ""
+    has_pod: bool = True
+    is_exclusive: bool = False
+    """Whether the claim is ReadWriteOncePod and in use, so that it can be mounted only after the member has stopped."""
+    needs_volume: bool = False
+    """Whether the member starts on a new volume, because it has no claim or its node is lost."""
+    claim_uid: str = ""
+    volume_to_keep: str = ""
+    """The PersistentVolume on the lost node."""
+    lost_node: LostNode | None = None
+
+
+class Client(Message):
+    """A Deployment or StatefulSet that uses etcd, and its size before the recovery."""
+
+    kind: str
+    namespace: str
+    name: str
+    replicas: int
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}"
+
+
+class Reading(StrEnum):
+    """How a candidate's data was read. If revisions are equal, the earlier reading is preferred."""
+
+    FILE = "snapshot file"
+    SNAPSHOT = "snapshot of the running member"
+    COPY = "copy of its volume"
+    DATABASE = "database file without the write-ahead log"
+    SERVING = "status of the running member"
+    """The member is part of a cluster that has a quorum, so its data is not opened."""
+    NONE = "not read"
+
+
+class Candidate(Message):
+    """Data from which the cluster could be restored: that of one member, or a file."""
+
+    name: str
+    reading: Reading = Reading.NONE
+    revision: int = 0
+    raft_index: int = 0
+    """The commit index plus one entry for each other member; 0 if the data has no write-ahead log."""
+    cluster_id: str = ""
+    own_entries: int = 0
+    """How many entries the opened copy has added itself. Each may have raised the revision, by expiring a lease."""
+    problem: str = ""
+    """Why the data could not be read, or only without its write-ahead log."""
+    has_other_history: bool = False
+    """Whether its hash differs from the source's at the same revision, although the cluster ID may be the same."""
+    fingerprint: str = ""
+    """Changes whenever the member writes to its write-ahead log."""
+    verdict: str = ""
+    """Why the candidate was chosen, or was not."""
+
+
+class RecoveryTarget(UtilityPodPart, CredentialsPart):
+    """The objects that a recovery may touch, and what its steps have found so far."""
+
+    user_cluster: str
+    stateful_set: str
+    stateful_set_uid: str
+    container: str
+    etcdctl: EtcdctlAccess | None = None
+    action: Action = Action.RESTORE
+    members: list[RecoveryMember]
+    clients: list[Client] = []
+    token: str
+    """The new `--initial-cluster-token`, and the name of the directory with the old data."""
+    etcd_resources: dict[str, Any] = {}
+    """The resources of the container that opens the data, which needs as much memory as etcd."""
+    has_start_scripts: bool = False
+    """Whether the image keeps the member ID and a removal marker in files of its own."""
+    service_to_widen: str = ""
+    serving_revision: IfSet[int] = 0
+    """The revision of members that have a quorum, if there are any. Only newer data may replace theirs."""
+    candidates: list[Candidate] = []
+    source: Candidate | None = None
+    source_pod: str = ""
+    """The member whose recovery Pod has the snapshot of the source."""
+    revision_bump: int = 0
+    """0 if this release of etcd cannot bump the revision."""
+    snapshot_path: str = ""
+    """The source's snapshot on the worker."""
+
+    def member(self, pod: str) -> RecoveryMember:
+        """Return the member of a pod."""
+        return next(member for member in self.members if member.pod == pod)
+
+    def with_members(self, changed: list[RecoveryMember]) -> Self:
+        """Return the target with these members in place of the members of the same pods."""
+        by_pod = {member.pod: member for member in (*self.members, *changed)}
+        return self.model_copy(update={"members": list(by_pod.values())})
+
+    @property
+    def lost_nodes(self) -> list[LostNode]:
+        """The nodes that somebody has to confirm as off."""
+        return list({each.lost_node.name: each.lost_node for each in self.members if each.lost_node}.values())
+
+
+Target = ReplacementTarget | RecoveryTarget
+"""What the fence, the client Pod and `etcdctl` work with."""

@@ -1,0 +1,52 @@
+"""The inputs and results of the steps of `RecoverEtcd`."""
+
+from replace_etcd.models import Message
+from replace_etcd.models.plan import Check, Member
+from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
+from replace_etcd.models.result import Outcome, Snapshot
+from replace_etcd.models.steps import Fence, LeftInPlace, StepInput, StepResult
+
+
+class RecoveryInput(Message):
+    """The input of every step after the plan."""
+
+    target: RecoveryTarget
+    fence: Fence
+
+
+FencedInput = StepInput | RecoveryInput
+
+
+class PodsInput(RecoveryInput):
+    """The input of the steps that act on the volumes of some members, by pod name."""
+
+    pods: list[str]
+
+
+class ExaminationInput(PodsInput):
+    """The input of the examination."""
+
+    request: RecoveryRequest
+    unsound: list[str] = []
+    """The pods whose own log shows that they cannot run on their data."""
+
+
+class ReasonInput(RecoveryInput):
+    """The input of the step that writes into the record why the run holds, or why it has ended."""
+
+    reason: str
+    outcome: Outcome | None = None
+
+
+class TargetUpdated(StepResult):
+    """The result of a step that has found something that later steps need."""
+
+    target: RecoveryTarget
+    checks: list[Check] = []
+    snapshot: Snapshot | None = None
+
+
+class Verified(LeftInPlace):
+    """The members of the recovered cluster."""
+
+    members: list[Member]

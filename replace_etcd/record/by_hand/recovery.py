@@ -1,0 +1,43 @@
+"""The text in the record of a recovery: the state of the cluster, and how to continue if the run is gone. No I/O."""
+
+import shlex
+
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.result import one_line
+from replace_etcd.record.by_hand.shell import remark
+from replace_etcd.settings import Settings
+
+BEFORE = (
+    "Every member still has its old data. The members and their clients may be scaled to 0; the annotation"
+    " replace-etcd/replicas-before-restore has their sizes. The next run first puts everything back."
+)
+SWITCHING = (
+    "Some volumes may have the old data and some the new. DO NOT scale the StatefulSet up: the members would belong to"
+    " different clusters. The next run finishes the switch."
+)
+AFTER = "The data is switched on every volume. The next run starts the members, and then their clients."
+
+
+def recovery_instructions(record: Record, target: RecoveryTarget, settings: Settings) -> str:
+    """Return the instructions for the record's phase, as a shell script with comments."""
+    namespace, name = target.user_cluster, target.stateful_set
+    state = SWITCHING if record.furthest is Phase.SWITCHING else AFTER
+    resume = ["replace-etcd", "--local", "recover", "--user-cluster", namespace, "--stateful-set", name]
+    lines = [
+        remark(f"{name} of {namespace} is being recovered; phase: {record.phase.value}."),
+        *([remark(one_line(record.reason))] if record.reason else []),
+        remark(state if record.furthest in IRREVERSIBLE else BEFORE),
+        remark("If this run and its Temporal are gone, continue from any machine with a kubeconfig:"),
+        shlex.join([*resume, "--take-over", "the run is gone"]),
+    ]
+    if record.furthest in IRREVERSIBLE and record.furthest is not Phase.SWITCHING:
+        lines.append(remark("Or, once etcd is healthy, start its clients yourself and delete this record:"))
+        lines += [
+            f"# {kubectl(each.namespace, 'scale', each.kind.lower(), each.name, f'--replicas={each.replicas}')}"
+            for each in target.clients
+        ]
+        lines.append(f"# {kubectl(namespace, 'delete', 'configmap', settings.record)}")
+    return "\n".join(lines) + "\n"

@@ -1,0 +1,59 @@
+"""What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
+
+from replace_etcd.models.recovery import Action, RecoveryTarget
+from replace_etcd.recovery.choice import describe
+
+
+def actions_of(target: RecoveryTarget) -> list[str]:
+    """Return the plan of an examined target."""
+    name = f"{target.user_cluster}/{target.stateful_set}"
+    if target.action is Action.DELETE_OLD_DATA:
+        return [
+            f"delete the data that recoveries have kept on the volumes of {name}; --undo is impossible afterwards"
+        ]
+    clients = ", ".join(map(str, target.clients))
+    stop = (
+        f"stop the clients {clients}, then every member of {name}"
+        if clients
+        else f"stop every member of {name}"
+    )
+    start = f"start the members{', then the clients' if clients else ''}"
+    if target.action is Action.UNDO:
+        return [
+            stop,
+            f"return to the data from before the recovery {target.token}, and keep the present data",
+            start,
+        ]
+    return [
+        *candidates_of(target),
+        stop,
+        *_new_volumes(target),
+        _switch(target),
+        f"{start}, and verify the cluster",
+    ]
+
+
+def candidates_of(target: RecoveryTarget) -> list[str]:
+    """Return one clause for each candidate, the source first."""
+    source = target.source.name if target.source else None
+    ordered = sorted(target.candidates, key=lambda each: each.name != source)
+    return [f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in ordered]
+
+
+def _new_volumes(target: RecoveryTarget) -> list[str]:
+    return [
+        f"give {each.pod} a new volume"
+        + (f" once {each.lost_node.name} is confirmed to be off" if each.lost_node else "")
+        + (
+            f": delete claim {each.volume}, and keep PersistentVolume {each.volume_to_keep}"
+            if each.volume_to_keep
+            else ""
+        )
+        for each in target.members
+        if each.needs_volume
+    ]
+
+
+def _switch(target: RecoveryTarget) -> str:
+    bump = f", with the revision raised by {target.revision_bump:,}" if target.revision_bump else ""
+    return f"switch to a new cluster{bump}; the old data stays on each volume"

@@ -1,0 +1,38 @@
+"""What the members answer during a recovery, and whether some of them have a quorum."""
+
+from collections.abc import Mapping
+
+from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.diagnosis.majority import largest_group_with_leader
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.health import read_statuses
+from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.toolbox import Toolbox
+
+ANSWER_SECONDS = 3.0
+
+
+async def read_stateful_set(tools: Toolbox, target: RecoveryTarget) -> Object:
+    """Return etcd's StatefulSet; `PreconditionFailed` if it is not the planned one."""
+    found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
+        raise PreconditionFailed(
+            f"somebody has deleted StatefulSet {target.stateful_set}, or created it again"
+        )
+    return found
+
+
+async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[str, MemberStatus]:
+    """Return the status of each member that answers, by pod."""
+    pods = await pods_of(tools, await read_stateful_set(tools, target))
+    lost = {member.pod for member in target.members if member.lost_node}
+    running = {pod["metadata"]["name"] for pod in pods if container_runs(pod, target.container)} - lost
+    return (await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)).statuses
+
+
+def with_quorum(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:
+    """Return the members that follow a leader. A leader steps down when it loses its quorum."""
+    return dict(largest_group_with_leader(statuses))

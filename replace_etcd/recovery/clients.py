@@ -1,0 +1,118 @@
+"""Finds the workloads that use an etcd: those whose options, variables or ConfigMaps name one of its Services."""
+
+import json
+import re
+from dataclasses import dataclass, field
+
+from replace_etcd.cluster import (
+    CONFIG_MAP,
+    CRON_JOB,
+    DAEMON_SET,
+    DEPLOYMENT,
+    SERVICE,
+    STATEFUL_SET,
+    AdminCluster,
+    Kind,
+    Object,
+)
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.edits.scale import size_of
+from replace_etcd.kubernetes.pods.new_pod import all_containers, required_keys
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.known_shapes import recognise
+from replace_etcd.models.recovery import Client
+
+SCALABLE = {kind.kind: kind for kind in (DEPLOYMENT, STATEFUL_SET)}
+
+
+@dataclass
+class Clients:
+    """What uses an etcd."""
+
+    to_stop: list[Client] = field(default_factory=list)
+    others: list[str] = field(default_factory=list)
+    """Clients that cannot be scaled, or that this identity may not patch."""
+    not_searched: list[str] = field(default_factory=list)
+
+
+async def find_clients(cluster: AdminCluster, stateful_set: Object, container: Object, port: int) -> Clients:
+    """Search every namespace; without that permission, etcd's own."""
+    namespace, found = stateful_set["metadata"]["namespace"], Clients()
+    services = "|".join(map(re.escape, await _services_of(cluster, stateful_set)))
+    from_anywhere = rf"(?<![\w-])(?:{services})\.{re.escape(namespace)}(?![\w-])"
+    known = recognise(stateful_set, container)[0].clients
+    from_inside = rf"{from_anywhere}|{'' if known else f'(?<![a-z0-9-])(?:{services})'}:{port}\b"
+    config_maps: dict[str, Object | None] = {}
+    for kind in (*SCALABLE.values(), DAEMON_SET, CRON_JOB):
+        for workload in await _workloads(cluster, kind, namespace, found):
+            metadata, spec = workload["metadata"], _pod_spec(workload)
+            is_inside, text = metadata["namespace"] == namespace, _options(spec)
+            if is_inside:
+                text += await _config_maps(cluster, namespace, spec, config_maps)
+            uses_etcd = re.search(from_inside if is_inside else from_anywhere, text)
+            is_etcd = kind is STATEFUL_SET and read_etcd(workload) is not None
+            if not is_etcd and (uses_etcd or (is_inside and metadata["name"] in known)):
+                await _add(cluster, kind, workload, found)
+    return found
+
+
+async def _add(cluster: AdminCluster, kind: Kind, workload: Object, found: Clients) -> None:
+    namespace, name = workload["metadata"]["namespace"], workload["metadata"]["name"]
+    client = Client(kind=kind.kind, namespace=namespace, name=name, replicas=size_of(workload))
+    if kind.kind not in SCALABLE or not await cluster.permitted(
+        "patch", kind.group, kind.plural, namespace, name=name
+    ):
+        found.others.append(str(client))
+    elif client.replicas:
+        found.to_stop.append(client)
+
+
+async def _services_of(cluster: AdminCluster, stateful_set: Object) -> list[str]:
+    metadata, spec = stateful_set["metadata"], stateful_set["spec"]
+    labels = (spec["template"].get("metadata") or {}).get("labels") or {}
+    try:
+        services = await cluster.find(SERVICE, metadata["namespace"])
+    except Forbidden:
+        services = []
+    selecting = [
+        each["metadata"]["name"]
+        for each in services
+        if (selector := each["spec"].get("selector")) and selector.items() <= labels.items()
+    ]
+    return sorted({*(selecting or [metadata["name"]]), spec.get("serviceName") or metadata["name"]})
+
+
+async def _workloads(cluster: AdminCluster, kind: Kind, namespace: str, found: Clients) -> list[Object]:
+    try:
+        return [each async for page in cluster.pages(kind) for each in page]
+    except Forbidden:
+        try:
+            inside = await cluster.find(kind, namespace)
+        except Forbidden:
+            found.not_searched.append(f"{kind.kind}s")
+            return []
+    found.not_searched.append(f"{kind.kind}s of other namespaces")
+    return inside
+
+
+def _pod_spec(workload: Object) -> Object:
+    spec: Object = (workload["spec"].get("jobTemplate") or workload)["spec"]["template"]["spec"]
+    return spec
+
+
+def _options(spec: Object) -> str:
+    return json.dumps(
+        [[each.get(key) for key in ("command", "args", "env")] for each in all_containers(spec)]
+    )
+
+
+async def _config_maps(
+    cluster: AdminCluster, namespace: str, spec: Object, read: dict[str, Object | None]
+) -> str:
+    names = [name for kind, name in required_keys({"spec": spec}) if kind == CONFIG_MAP.kind]
+    for name in set(names) - set(read):
+        try:
+            read[name] = await cluster.get(CONFIG_MAP, name, namespace)
+        except Forbidden:
+            read[name] = None
+    return "\n".join(text for name in names for text in ((read[name] or {}).get("data") or {}).values())

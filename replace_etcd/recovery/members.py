@@ -1,0 +1,143 @@
+"""Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is."""
+
+from replace_etcd.cluster import CLAIM, LEASE, NODE, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
+from replace_etcd.kubernetes.placement.binding import class_of, predict_binding
+from replace_etcd.kubernetes.placement.nodes import (
+    NODE_LEASES,
+    lease_renewed_at,
+    node_is_ready,
+    node_of_volume,
+)
+from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
+from replace_etcd.kubernetes.placement.storage import claim_problem
+from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
+from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index, expand, option
+from replace_etcd.models.data_volume import Claim, EmptyDir
+from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import LostNode, RecoveryMember
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.storage.new_volume import claims_of
+
+
+async def describe_members(state: PreflightState) -> list[RecoveryMember]:
+    """Return every replica; `NotFound` with the reason if the data of one cannot be restored where it is."""
+    nodes = await state.tools.cluster.find(NODE)
+    ready = [node for node in nodes if node_is_ready(node)]
+    members = [
+        await _place(state, _from_template(state, pod), ready) for pod in pod_names(state.stateful_set)
+    ]
+    await _must_have_new_volumes(state, members, ready)
+    return members
+
+
+def new_claim(stateful_set: Object, member: RecoveryMember) -> Object:
+    """Return the member's claim as the StatefulSet controller would create it."""
+    spec, name = stateful_set["spec"], str(member.volume)
+    template = next(
+        each for each in spec["volumeClaimTemplates"] if name == f"{each['metadata']['name']}-{member.pod}"
+    )
+    labels = (template["metadata"].get("labels") or {}) | (spec["selector"].get("matchLabels") or {})
+    metadata = {"name": name, "namespace": stateful_set["metadata"]["namespace"], "labels": labels}
+    metadata["annotations"] = template["metadata"].get("annotations") or {}
+    return {"apiVersion": "v1", "kind": CLAIM.kind, "metadata": metadata, "spec": template["spec"]}
+
+
+def _from_template(state: PreflightState, name: str) -> RecoveryMember:
+    pod = new_pod(state.stateful_set, name)
+    pod["spec"] = spec_as_started(pod, state.container, state.config_maps, name)
+    container = pod["spec"]["containers"][container_index(pod["spec"], state.container)]
+    location = locate_data(pod, state.container)
+    must_be_of_one_replica(state.stateful_set, location)
+    if isinstance(location.volume, EmptyDir):
+        raise NotFound(
+            f"the data is in {location.volume}, which is deleted with its pod, so it could not be kept"
+        )
+
+    def values(flag: str) -> list[str]:
+        text = expand(option(container, flag) or "", container, name, state.namespace)
+        return [each for each in text.split(",") if each and "$" not in each]
+
+    entries = [entry.partition("=")[::2] for entry in values("initial-cluster")]
+    own = [(key, url) for key, url in entries if belongs_to(Member(id="", name=key, peer_urls=[url]), name)]
+    peer_urls = [url for _, url in own] or values("initial-advertise-peer-urls")
+    advertised = [url for url in values("advertise-client-urls") if name in url]
+    listed = Member(id="", peer_urls=peer_urls, client_urls=advertised or _on_loopback(state))
+    found = state.pods.get(name)
+    return RecoveryMember(
+        pod=name,
+        name=own[0][0] if own else next(iter(values("name")), name),
+        peer_url=",".join(peer_urls),
+        client_url=next(iter(reachable_urls(listed)), ""),
+        volume=location.volume,
+        data_path=location.data_path,
+        log_path=location.log_path,
+        has_pod=found is not None,
+        node=found["spec"].get("nodeName", "") if found else "",
+        pod_ip=(found.get("status") or {}).get("podIP", "") if found else "",
+    )
+
+
+def _on_loopback(state: PreflightState) -> list[str]:
+    """The scheme and port of the member's own endpoint, which `reachable_urls` combines with the peer's host."""
+    return [state.etcdctl.endpoint.replace("{pod}", "localhost")] if state.etcdctl else []
+
+
+async def _place(state: PreflightState, member: RecoveryMember, ready: list[Object]) -> RecoveryMember:
+    """Add whether the member's volume can be mounted now, later, or never."""
+    cluster, lost = state.tools.cluster, ""
+    if member.node and member.node not in [node["metadata"]["name"] for node in ready]:
+        lost = member.node
+    if not isinstance(member.volume, Claim):
+        return await _on_lost_node(state, member, lost) if lost else member
+    claim = await cluster.get(CLAIM, member.volume.name, state.namespace)
+    if claim is None:
+        return member.model_copy(update={"needs_volume": True, "node": ""})
+    if claim["metadata"].get("deletionTimestamp"):
+        raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
+    name = claim["spec"].get("volumeName", "")
+    volume = await cluster.get(VOLUME, name) if name else None
+    if volume and not lost and not any(volume_fits(volume, node) for node in ready):
+        lost = node_of_volume(volume, claim) or f"the node of {name}"
+    if lost:
+        kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
+        return await _on_lost_node(state, kept, lost)
+    is_exclusive = bool(member.node) and "ReadWriteOncePod" in claim["spec"]["accessModes"]
+    return member.model_copy(update={"is_exclusive": is_exclusive})
+
+
+async def _on_lost_node(state: PreflightState, member: RecoveryMember, node: str) -> RecoveryMember:
+    lease = (
+        lease_renewed_at(await state.tools.cluster.get(LEASE, node, NODE_LEASES)) if " " not in node else ""
+    )
+    lost = LostNode(name=node, lease=lease)
+    return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": "", "lost_node": lost})
+
+
+async def _must_have_new_volumes(
+    state: PreflightState, members: list[RecoveryMember], ready: list[Object]
+) -> None:
+    cluster, taken = state.tools.cluster, set[str]()
+    for member in (each for each in members if each.needs_volume and isinstance(each.volume, Claim)):
+        pod, claim = new_pod(state.stateful_set, member.pod), new_claim(state.stateful_set, member)
+        if len(claims_of(pod)) > 1:
+            raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
+        places = [node for node in ready if not obstacles(pod, node, None, set())]
+        if not places:
+            raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
+        admitted = claim
+        if class_of(claim) is None:  # admission fills in the default class
+            trial = claim | {"metadata": claim["metadata"] | {"name": f"{member.volume}-trial"}}
+            admitted = claim | {
+                "spec": (await cluster.create(CLAIM, trial, state.namespace, dry_run=True))["spec"]
+            }
+        name = class_of(admitted)
+        storage_class = await cluster.get(STORAGE_CLASS, name) if name else None
+        volumes = [each for each in await cluster.find(VOLUME) if each["metadata"]["name"] not in taken]
+        binding = predict_binding(admitted, storage_class, volumes, places)
+        if binding.problem:
+            raise NotFound(f"{member.pod} needs a new volume, but {binding.problem}")
+        taken.update(binding.volumes[:1])

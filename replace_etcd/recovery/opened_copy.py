@@ -1,0 +1,204 @@
+"""Starts etcd on a copy of a member's data, alone and on loopback, inside a recovery Pod.
+
+Only etcd itself can apply the write-ahead log, where the newest writes are. `--force-new-cluster` makes the copy a
+cluster of one member. It trusts a certificate that is made for this purpose and names root, so the copy can be
+administered even if authentication is on and nobody has the password.
+"""
+
+import asyncio
+import json
+import re
+import secrets
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from replace_etcd.diagnosis.etcd_log import last_error, last_lines
+from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, ReplacementError, SnapshotDamaged
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.etcdctl import (
+    ALARM_LIST,
+    ENDPOINT_STATUS,
+    MEMBER_LIST,
+    HashKv,
+    MemberStatus,
+    etcdctl,
+    parse_alarms,
+    parse_hash,
+    parse_members,
+    parse_status,
+)
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.recovery.pod import ETCD, SHELL
+from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume
+
+COPIES = f"{SCRATCH}/copies"
+READY = b"ready to serve client requests"
+OPEN_SECONDS = 300.0
+LOG_BYTES = 2**16
+KILLED = 137
+QUOTA = 2**36
+"""The copy must not raise NOSPACE itself."""
+_COMMIT = re.compile(rb"newRaft .*? commit: (\d+)")
+SET_PASSWORD = r"""
+password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")}
+unset ETCDCTL_USER ETCDCTL_PASSWORD
+[ -n "$password" ] && printf '%s\n' "$password" | "$@"
+"""  # noqa: S105 - a script
+
+
+class OpenedCopy:
+    """A running copy."""
+
+    status: MemberStatus
+
+    def __init__(self, volume: MemberVolume, directory: str) -> None:
+        self.volume, self._directory = volume, directory
+        self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
+        self._pem = f"{directory}.pem"
+        self._log, self._is_ready = b"", asyncio.Event()
+        self.commit_index = 0
+
+    async def etcdctl(self, *words: str) -> str:
+        """Run a command against the copy as root, and return its output."""
+        return output_of(f"etcdctl {' '.join(words[:2])}", await self.volume.run(ETCD, self._command(*words)))
+
+    async def hash_at(self, revision: int) -> HashKv | None:
+        """Return the hash at a revision; None if that revision is compacted."""
+        with suppress(CommandFailed):
+            return parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
+        return None
+
+    async def peer_url(self) -> str:
+        """Return the peer URLs that the member had in its cluster."""
+        return ",".join(parse_members(await self.etcdctl(*MEMBER_LIST))[0].peer_urls)
+
+    async def disarm_alarms(self) -> set[str]:
+        """Disarm the alarms, which would survive the restore; return their names. A full database is shrunk first."""
+        alarms = {each.alarm for each in parse_alarms(await self.etcdctl(*ALARM_LIST))}
+        if alarms:
+            await self.etcdctl("alarm", "disarm")
+        if "NOSPACE" in alarms:
+            with suppress(CommandFailed):  # the newest revision may be compacted already
+                await self.etcdctl("compact", "--physical", str(self.status.revision))
+            await self.etcdctl("defrag")
+        return alarms
+
+    async def has_authentication(self) -> bool:
+        """Whether authentication is on. etcd 3.4 cannot say, and counts as off."""
+        with suppress(CommandFailed, ValueError):
+            return bool(json.loads(await self.etcdctl("auth", "status", "-w", "json")).get("enabled"))
+        return False
+
+    async def rejects_password(self) -> bool:
+        """Whether the data has another password for root than etcd's pods have."""
+        answer = await self.volume.run(SHELL, self._command("user", "list", logs_in=True))
+        return "authentication failed" in answer.stderr
+
+    async def set_password(self) -> None:
+        """Give root the password that etcd's pods have. The password never leaves the Pod."""
+        command = self._command("user", "passwd", "root", "--interactive=false")
+        await self.volume.shell("setting root's password", SET_PASSWORD, *command)
+
+    def _command(self, *words: str, logs_in: bool = False) -> list[str]:
+        endpoint, pem = f"https://127.0.0.1:{self._port}", self._pem
+        access = EtcdctlAccess(endpoint=endpoint, cacert=pem, cert=pem, key=pem, logs_in_as_root=logs_in)
+        return etcdctl(list(words), access, endpoint=endpoint, seconds=LONG_SECONDS)
+
+    async def serve(self) -> None:
+        """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
+        pem, client = _certificate_of_root(), f"https://127.0.0.1:{self._port}"
+        await self.volume.upload(self._pem, len(pem), _once(pem))
+        command = [
+            *(
+                "etcd",
+                f"--data-dir={self._directory}",
+                "--force-new-cluster",
+                f"--quota-backend-bytes={QUOTA}",
+            ),
+            f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
+            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}", "--client-cert-auth"),
+            *(f"--{name}={self._pem}" for name in ("cert-file", "key-file", "trusted-ca-file")),
+            *("--enable-grpc-gateway=false", "--log-outputs=stdout"),
+        ]
+        ended = await self.volume.stream(ETCD, command, self._read_log, silence=2 * LONG_SECONDS)
+        log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
+        if "address already in use" in log:
+            raise NotYet("the port for the copy is taken")
+        if ended.exit_code == KILLED:
+            raise PreconditionFailed(
+                f"etcd was killed while it opened the data of {self.volume.member.pod}: raise its memory limit"
+            )
+        raise SnapshotDamaged(
+            f"etcd does not start on it ({quoted(last_error(log) or ' '.join(last_lines(log, 1)))})"
+        )
+
+    async def until_ready(self) -> None:
+        """Wait until the copy serves, and read its status before a lease can expire."""
+        await self._is_ready.wait()
+        self.status = parse_status(await self.etcdctl(*ENDPOINT_STATUS))
+
+    async def _read_log(self, chunk: bytes) -> None:
+        self._log += chunk
+        if not self.commit_index and (found := _COMMIT.search(self._log)):
+            self.commit_index = int(found[1])
+        if READY in self._log:
+            self._is_ready.set()
+        self._log = self._log[-LOG_BYTES:]
+
+
+def new_directory() -> str:
+    """Return a path for one copy."""
+    return f"{COPIES}/{secrets.token_hex(4)}"
+
+
+async def delete_copies(volume: MemberVolume) -> None:
+    """Delete all copies in the Pod. An etcd that still runs on a copy exits when it next looks for its log."""
+    await volume.shell("deleting the copies", 'rm -rf "$1"; mkdir "$1"', COPIES)
+
+
+@asynccontextmanager
+async def opened(volume: MemberVolume, directory: str) -> AsyncIterator[OpenedCopy]:
+    """Run etcd on a copy during the block; `SnapshotDamaged` if etcd does not start on that data."""
+    copy = OpenedCopy(volume, directory)
+    tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
+    try:
+        done, _ = await asyncio.wait(tasks, timeout=OPEN_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        if not done:
+            raise SnapshotDamaged(f"etcd does not start on it within {OPEN_SECONDS:.0f} s")
+        for task in done:
+            task.result()
+        yield copy
+    finally:
+        for task in tasks:
+            task.cancel()
+            with suppress(asyncio.CancelledError, ReplacementError):
+                await task
+
+
+async def _once(content: bytes) -> AsyncIterator[bytes]:
+    yield content
+
+
+def _certificate_of_root() -> bytes:
+    """Return one PEM file that is the authority, the server's certificate and root's, with its key."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
+    certificate = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - timedelta(days=1))
+        .not_valid_after(now + timedelta(days=1))
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), critical=False)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return certificate.public_bytes(pem) + private

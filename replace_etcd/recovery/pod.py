@@ -1,0 +1,139 @@
+"""The manifests of a recovery's Pods; no I/O.
+
+A recovery Pod mounts one member's volume twice: in the utility image, for its shell, and in etcd's own image, because
+only the release that will run on the data may open and restore the data.
+"""
+
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import Object
+from replace_etcd.etcd.etcdctl import is_address
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CLIENT_VOLUME,
+    DATA,
+    SCRATCH,
+    certificate_mounts,
+    certificate_sources,
+    common_container_fields,
+    common_pod_fields,
+    credentials_of_client,
+    node_affinity,
+    tolerations_of,
+)
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.settings import Settings
+
+SHELL, ETCD = "etcd-utility", "etcd"
+LABEL = "replace-etcd/recovery"
+IDLE = ["etcd", "gateway", "start", "--listen-addr=127.0.0.1:23790", "--endpoints=127.0.0.1:1"]
+"""Keeps the container running. etcd's images have no `sleep`, and the gateway opens no data."""
+NO_PEERS = [{"name": name, "value": "http://127.0.0.1:1"} for name in ("HTTP_PROXY", "HTTPS_PROXY")]
+"""An opened copy has a real member's ID. This dead proxy keeps it from reaching the peers, where it could vote."""
+REQUIRED, PREFERRED = (f"{kind}DuringSchedulingIgnoredDuringExecution" for kind in ("required", "preferred"))
+
+
+def recovery_pod_name(member: RecoveryMember, settings: Settings) -> str:
+    """Return the name of the Pod that mounts the member's volume."""
+    return f"{settings.utility_name_prefix}-recovery-{member.pod.rpartition('-')[2]}"
+
+
+def owner_of(found: Object) -> Object:
+    """Return the reference that makes an object the controller of a pod."""
+    kind = {key: found[key] for key in ("apiVersion", "kind")}
+    return {**kind, "name": found["metadata"]["name"], "uid": found["metadata"]["uid"], "controller": True}
+
+
+def recovery_pod(
+    target: RecoveryTarget, member: RecoveryMember, template: Object, settings: Settings, record: Object
+) -> Object:
+    """Return the Pod for one member's volume. The record owns the Pod, so that Kubernetes deletes both together."""
+    etcd = next(each for each in template["containers"] if each["name"] == target.container)
+    mounts = [{"name": "data", "mountPath": DATA}, {"name": "snapshot", "mountPath": SCRATCH}]
+    common = common_container_fields(target, settings)
+    shell = common | {
+        "name": SHELL,
+        "env": credentials_of_client(target) or credentials_of(etcd),
+        "volumeMounts": [*mounts, *certificate_mounts(target, settings)],
+    }
+    own_image = common | {
+        "name": ETCD,
+        "image": etcd["image"],
+        "imagePullPolicy": etcd.get("imagePullPolicy", "IfNotPresent"),
+        "command": IDLE,
+        "env": NO_PEERS,
+        "volumeMounts": mounts,
+        "resources": target.etcd_resources,
+    }
+    volumes = [{"name": "data", **member.volume.source}, {"name": "snapshot", "emptyDir": {}}]
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": recovery_pod_name(member, settings),
+            "namespace": target.user_cluster,
+            "labels": {LABEL: target.stateful_set},
+            "ownerReferences": [owner_of(record)],
+        },
+        "spec": {
+            "containers": [shell, own_image],
+            "volumes": [*volumes, *map(_optional_if_of_root, certificate_sources(target))],
+            "hostAliases": _host_aliases(target),
+            "tolerations": tolerations_of(target),
+            "enableServiceLinks": False,  # a Service called etcd would set variables that etcd reads
+            **({"affinity": node_affinity(member.node)} if member.node else _like_etcd(target, template)),
+            **common_pod_fields(target),
+        },
+    }
+
+
+def member_pod(stateful_set: Object, member: RecoveryMember, record: Object) -> Object:
+    """Return the member's pod as its controller would create it, but on the node of its volume and owned by the record.
+
+    Under `OrderedReady` the controller would create only the first pod, which may never be Ready without the others.
+    """
+    pod = new_pod(stateful_set, member.pod)
+    pod["metadata"]["ownerReferences"] = [owner_of(record)]
+    if member.node:
+        pod["spec"]["nodeName"] = member.node
+    return pod
+
+
+def _optional_if_of_root(volume: Object) -> Object:
+    """Root's Secret need not exist: whether authentication is on shows only in the data."""
+    return (
+        volume | {"secret": volume["secret"] | {"optional": True}}
+        if volume["name"] == CLIENT_VOLUME
+        else volume
+    )
+
+
+def _host_aliases(target: RecoveryTarget) -> list[Object]:
+    """DNS may not list a member that is not Ready. A snapshot needs its name, and so does an older `restore`."""
+    aliases = []
+    for member in target.members:
+        urls = [
+            url for url in (*member.peer_url.split(","), member.client_url) if url and not is_address(url)
+        ]
+        if hosts := sorted({urlsplit(url).hostname or "" for url in urls} - {"", "localhost"}):
+            aliases.append({"ip": member.pod_ip or "127.0.0.1", "hostnames": hosts})
+    return aliases
+
+
+def _like_etcd(target: RecoveryTarget, template: Object) -> Object:
+    """Return the scheduling fields for a volume without a node. The member will start where this Pod runs."""
+    affinity = template.get("affinity") or {}
+    others = {"labelSelector": {"matchLabels": {LABEL: target.stateful_set}}}
+    terms = (affinity.get("podAntiAffinity") or {}).get(REQUIRED) or []
+    apart = {
+        REQUIRED: [others | {"topologyKey": term["topologyKey"]} for term in terms],
+        PREFERRED: [{"weight": 100, "podAffinityTerm": others | {"topologyKey": HOSTNAME}}],
+    }
+    nodes = {"nodeAffinity": affinity["nodeAffinity"]} if "nodeAffinity" in affinity else {}
+    return {
+        "nodeSelector": template.get("nodeSelector") or {},
+        "affinity": nodes | {"podAntiAffinity": apart},
+        "tolerations": target.tolerations,
+    }

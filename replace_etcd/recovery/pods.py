@@ -1,0 +1,98 @@
+"""Starts and deletes the recovery Pods, and waits for other pods to go."""
+
+from contextlib import suppress
+
+from replace_etcd.cluster import POD, AdminCluster, Object
+from replace_etcd.errors import Conflict, NoProgress, NotYet
+from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
+from replace_etcd.kubernetes.pods.utility_pod import where_to_copy, why_not_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.pod import LABEL, recovery_pod, recovery_pod_name
+from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+READY_SECONDS = 120.0
+GONE_SECONDS = 120.0
+
+
+async def mount(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str) -> MemberVolume:
+    """Return a member's volume, after starting its recovery Pod if that does not run. The result knows its node."""
+    member, cluster = target.member(pod), tools.cluster
+    name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
+    found = await cluster.get(POD, name, namespace)
+    if found is not None and not _can_be_used(found, member):
+        if LABEL not in (found["metadata"].get("labels") or {}):
+            raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
+        await delete_pod(cluster, attempt, found)
+        found = None
+    if found is None:
+        template, (record, _) = (
+            (await read_stateful_set(tools, target))["spec"]["template"]["spec"],
+            await attempt.read(),
+        )
+        await attempt.check_before_change()
+        found = await cluster.create(
+            POD, recovery_pod(target, member, template, tools.settings, record), namespace
+        )
+        attempt.settled()
+    if not is_ready(found):
+        report_progress(f"waiting until pod {name} has mounted {member.volume}")
+        found = await _until_ready(cluster, found)
+    return MemberVolume(tools, target, member.model_copy(update={"node": found["spec"]["nodeName"]}))
+
+
+async def delete_pod(
+    cluster: AdminCluster, attempt: Attempt, pod: Object, *, grace: int | None = None
+) -> None:
+    """Delete a pod, and wait until that pod is gone."""
+    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
+    await attempt.check_before_change()
+    with suppress(Conflict):  # the name belongs to another pod by now
+        await cluster.delete(POD, name, namespace, uid=uid, grace=grace)
+    attempt.settled()
+    await cluster.wait_for(
+        POD, name, namespace, lambda now: now is None or now["metadata"]["uid"] != uid, seconds=GONE_SECONDS
+    )
+
+
+def _can_be_used(pod: Object, member: RecoveryMember) -> bool:
+    ((kind, source),) = member.volume.source.items()
+    mounted = pod["spec"]["volumes"][0].get(kind) or {}
+    has_volume = all(mounted.get(key, "") == value for key, value in source.items())
+    is_over = "deletionTimestamp" in pod["metadata"] or pod.get("status", {}).get("phase") in (
+        "Failed",
+        "Succeeded",
+    )
+    return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and not is_over
+
+
+async def _until_ready(cluster: AdminCluster, pod: Object) -> Object:
+    name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
+    with suppress(NotYet):
+        await cluster.wait_for(
+            POD,
+            name,
+            namespace,
+            lambda now: is_ready(now) or bool(_failure(now)),
+            seconds=READY_SECONDS,
+            after=pod,
+        )
+    found = await cluster.get(POD, name, namespace)
+    if found is None:
+        raise NotYet(f"somebody has deleted pod {name}")
+    if not is_ready(found):
+        raise NoProgress(f"pod {name} does not start: {_failure(found) or why_not_ready(found)}")
+    return found
+
+
+def _failure(pod: Object | None) -> str:
+    for container in (pod or {}).get("status", {}).get("containerStatuses") or []:
+        waiting = (container.get("state") or {}).get("waiting") or {}
+        if waiting.get("reason") in (*NOT_PULLED, *NOT_CREATED, "CrashLoopBackOff"):
+            remedy = f"; {where_to_copy(container['image'])}" if waiting["reason"] in NOT_PULLED else ""
+            return f"container {container['name']}: {waiting['reason']}: {waiting.get('message', '')}{remedy}"
+    return ""

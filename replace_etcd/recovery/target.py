@@ -1,0 +1,196 @@
+"""Plans a recovery from the Kubernetes objects and the members' answers. Nothing is created; the data is read later."""
+
+from datetime import UTC, datetime
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
+from replace_etcd.errors import Conflict, Forbidden, Invalid
+from replace_etcd.etcd.etcdctl import CLIENT_PORT
+from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
+from replace_etcd.kubernetes.ordinals import partition_of
+from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
+from replace_etcd.kubernetes.pods.pod_fields import resource_choices
+from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.target import Survivor
+from replace_etcd.preflight.credentials.root_identity import choose_client_secret
+from replace_etcd.preflight.pods.utility_image import utility_image_fields
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.recovery.clients import find_clients
+from replace_etcd.recovery.members import describe_members
+from replace_etcd.recovery.pod import recovery_pod
+
+RIGHTS = (
+    ("create", "", "pods"),
+    ("delete", "", "pods"),
+    ("patch", "", "pods"),
+    ("patch", "apps", "statefulsets"),
+    *((verb, "", "configmaps") for verb in ("update", "delete")),
+)
+NEW_VOLUME_RIGHTS = (
+    *((verb, "", "persistentvolumeclaims") for verb in ("create", "delete")),
+    ("patch", "", "persistentvolumes"),
+)
+MOST_DRY_RUNS = 6
+
+
+async def plan_target(state: PreflightState, request: RecoveryRequest, run_id: str) -> RecoveryTarget | None:
+    """Check everything that the objects show, and return the target; None if the members cannot be described."""
+    try:
+        members = await describe_members(state)
+    except NotFound as error:
+        state.findings.refuse("volumes", str(error), "fix this, then start again")
+        return None
+    state.survivors = [
+        Survivor(pod=pod, pod_uid="", member_id="") for pod in state.pods
+    ]  # for the image's user
+    template, container = state.stateful_set["spec"]["template"]["spec"], state.etcd_container
+    target = RecoveryTarget(
+        user_cluster=state.namespace,
+        stateful_set=state.stateful_set_name,
+        stateful_set_uid=state.stateful_set["metadata"]["uid"],
+        container=state.container,
+        etcdctl=state.etcdctl,
+        action=request.action,
+        members=members,
+        token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
+        has_start_scripts=has_start_scripts(container),
+        tolerations=template.get("tolerations") or [],
+        pull_secrets=template.get("imagePullSecrets") or [],
+        **_credentials(state, members[0]),
+        **utility_image_fields(state),
+    )
+    if not await _has_rights(state, target):
+        return None
+    if request.action is not Action.DELETE_OLD_DATA:
+        await _check_start(state, target)
+        target = await _with_service(state, await _with_clients(state, target))
+    return await _admitted(state, target)
+
+
+def _credentials(state: PreflightState, first: RecoveryMember) -> Object:
+    container, access = state.etcd_container, state.etcdctl
+    pod = new_pod(state.stateful_set, first.pod)
+    if not credentials_of(container):
+        choose_client_secret(state)
+    return {
+        "certificates_secret": "",
+        "certificate_volumes": certificate_volumes(pod, container, access, [password_file(container)])
+        if access
+        else [],
+        "client_secret": state.client_secret,
+        "client_password_key": state.client_password_key,
+        "client_endpoint": first.client_url.replace(first.pod, "{pod}"),
+    }
+
+
+async def _has_rights(state: PreflightState, target: RecoveryTarget) -> bool:
+    names = {"statefulsets": target.stateful_set, "configmaps": state.tools.settings.record}
+    needs_volume = any(member.needs_volume for member in target.members)
+    missing = [
+        f"{verb} {resource}"
+        for verb, group, resource in (*RIGHTS, *(NEW_VOLUME_RIGHTS if needs_volume else ()))
+        if not await state.tools.cluster.permitted(
+            verb,
+            group,
+            resource,
+            None if resource == "persistentvolumes" else state.namespace,
+            name=names.get(resource, ""),
+        )
+    ]
+    evidence = f"this identity may not {', '.join(missing)}" if missing else "all are granted"
+    way_out = "grant the permissions for a recovery (docs/install.md), or use --local as an administrator"
+    state.findings.judge("permissions", not missing, evidence, way_out)
+    return not missing
+
+
+async def _check_start(state: PreflightState, target: RecoveryTarget) -> None:
+    """Check that the members would stay stopped, and would then start on the restored data."""
+    findings, found, container = state.findings, state.stateful_set, state.etcd_container
+    shape, _ = recognise(found, container)
+    owners = [f"{each['kind']} {each['name']}" for each in found["metadata"].get("ownerReferences") or []]
+    if shape.own_way:
+        evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
+        findings.refuse("controller", evidence, "use the restore of that product")
+    elif owners or shape.is_reconciled:
+        evidence = (
+            f"{', '.join(owners) or shape.name} may scale the StatefulSet up again; the run then rolls back"
+        )
+        findings.warn("controller", evidence, "pause that controller before you approve")
+    if is_on(container, "disaster-recovery"):
+        evidence = "with ETCD_DISASTER_RECOVERY, the start scripts would put their own snapshot over the restored data"
+        findings.refuse("start scripts", evidence, "let the chart recover itself, or turn that variable off")
+    status = found.get("status") or {}
+    if partition_of(found["spec"]["updateStrategy"]) and status.get("currentRevision") != status.get(
+        "updateRevision"
+    ):
+        evidence = "a rollout stands at a partition, but every member would start with the new template"
+        findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
+    pod = new_pod(found, target.members[0].pod)
+    admission = await try_admission(state.tools.cluster, pod, list(state.pods.values()))
+    evidence = f"refused in a dry run: {admission.refused}" if admission.refused else "admitted in a dry run"
+    findings.judge("admission of etcd's pods", not admission.refused, evidence, "fix this, then start again")
+
+
+async def _with_clients(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:
+    port = urlsplit(target.members[0].client_url).port or CLIENT_PORT
+    found = await find_clients(state.tools.cluster, state.stateful_set, state.etcd_container, port)
+    not_stopped = [
+        *found.others,
+        *(f"any among the {each}, which may not be listed" for each in found.not_searched),
+    ]
+    if not_stopped:
+        state.findings.warn("clients that are not stopped", "; ".join(not_stopped), "stop them yourself")
+    return target.model_copy(update={"clients": found.to_stop})
+
+
+async def _with_service(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:
+    """The members find each other by name, and may not be Ready before they have."""
+    cluster, name = state.tools.cluster, state.stateful_set["spec"].get("serviceName", "")
+    try:
+        service = await cluster.get(SERVICE, name, state.namespace) if name else None
+    except Forbidden:
+        return target
+    if service is None or publishes_all_pods(service) or len(target.members) == 1:
+        return target
+    if await cluster.permitted("patch", "", "services", state.namespace, name=name):
+        return target.model_copy(update={"service_to_widen": name})
+    evidence = f"Service {name} publishes only Ready pods, so the members may wait for each other"
+    state.findings.warn("headless Service", evidence, "set publishNotReadyAddresses on it")
+    return target
+
+
+async def _admitted(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:
+    """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
+    template, settings = state.stateful_set["spec"]["template"]["spec"], state.tools.settings
+    record = {
+        "apiVersion": "v1",
+        "kind": CONFIG_MAP.kind,
+        "metadata": {"name": settings.record, "uid": "dry-run"},
+    }
+    tried, refusals = list[Object](), list[str]()
+    for _ in range(MOST_DRY_RUNS):
+        choices = resource_choices(template, state.etcd_container, " ".join(refusals))
+        resources = next((choice for choice in choices if choice not in tried), None)
+        if resources is None:
+            break
+        tried.append(resources)
+        limits = resources.get("limits", {}) | choices[0].get("limits", {})
+        chosen = target.model_copy(
+            update={"resources": resources, "etcd_resources": resources | {"limits": limits}}
+        )
+        manifest = recovery_pod(chosen, target.members[0], template, settings, record)
+        try:
+            await state.tools.cluster.create(POD, manifest, state.namespace, dry_run=True)
+        except Conflict:  # admitted, but an earlier run has left the Pod
+            return chosen
+        except (Forbidden, Invalid) as error:
+            refusals.append(error.message)
+        else:
+            return chosen
+    way_out = "raise the quota, or change the policy so that it admits this Pod, then start again"
+    state.findings.refuse("admission of the recovery Pods", f"refused in a dry run: {refusals[0]}", way_out)
+    return target

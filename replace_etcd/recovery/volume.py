@@ -1,0 +1,239 @@
+"""The commands of a recovery on one member's volume, which run in that member's recovery Pod.
+
+Beside the data directory, `.replace-etcd-recovery-POD/TOKEN/` has `new` (restored, not in use yet), `old` (the data
+before the switch) and `undone` (the restored data after `--undo`). Data is only renamed between these, never deleted.
+"""
+
+import posixpath
+from collections.abc import AsyncIterator
+
+from replace_etcd.cluster import CommandResult, Sink
+from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
+from replace_etcd.etcd.client import output_of
+from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
+from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.recovery import identity
+from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
+from replace_etcd.snapshot.file import free_bytes
+from replace_etcd.snapshot.on_worker import space_problem
+from replace_etcd.toolbox import Toolbox
+
+SOURCE = f"{SCRATCH}/source.db"
+SHORT_SECONDS, LONG_SECONDS = 15.0, 900.0
+WAL_BYTES = 2 * 64 * 2**20
+"""A restored member allocates one WAL segment, and a second when it starts."""
+IN_USE = 22
+
+# Every script gets these variables: data, log (the WAL directory), work (this recovery's directory), marker.
+INSPECT = r"""
+[ ! -d "$data" ] || [ -r "$data" ] || { echo "$data is not readable for user $(id -u)" >&2; exit 1; }
+[ ! -d "$data/member" ] || ls "$data/member" >/dev/null
+last=
+for file in "$log"/*.wal; do [ ! -e "$file" ] || last=$file; done
+if [ -s "$data/member/snap/db" ]; then stat -c %s "$data/member/snap/db"; else echo 0; fi
+if [ -n "$last" ]; then du -sk "$log" | cut -f1; md5sum "$last"; else echo 0; echo; fi
+"""
+# The database comes first: a log that is ahead of the database is what etcd expects after a crash.
+COPY = r"""
+mkdir -p "$1/member/wal"
+[ ! -d "$data/member/snap" ] || cp -R "$data/member/snap" "$1/member/"
+cp "$log"/*.wal "$1/member/wal/"
+"""
+# $1 the restored directory, $2 the new member ID or nothing. Root gives the files to the user that etcd runs as.
+FINISH = r"""
+[ -z "$2" ] || echo "$2" >"$1/member_id"
+if [ "$(id -u)" = 0 ] && [ -d "$data" ]; then chown -R "$(stat -c %u:%g "$data")" "$1"; fi
+[ -z "$marker" ] || [ ! -e "$marker" ] || touch "$work/had-marker"
+sync
+[ -e "$work/new" ] || mv "$1" "$work/new"
+"""
+# $1 where the present data goes, $2 where the next data comes from, then pairs of a name and a path. The file `moved`
+# separates the two halves, so a repetition never takes the next data for the present data.
+EXCHANGE = r"""
+aside=$work/$1 next=$work/$2
+shift 2
+[ ! -e "$aside/exchanged" ] || exit 0
+[ -d "$next" ] || { echo "$next does not exist" >&2; exit 1; }
+database=$data/member/snap/db
+if [ -e "$database" ] && command -v flock >/dev/null; then flock -n "$database" true || exit 22; fi
+each() { what=$1; shift; while [ $# -gt 0 ]; do "$what" "$1" "$2"; shift 2; done; }
+move_aside() {
+  [ -e "$2" ] || return 0
+  if [ -e "$aside/$1" ]; then mv "$2" "$aside/$1.$(date +%s).$$"; else mv "$2" "$aside/$1"; fi
+}
+move_in() {
+  [ -e "$next/$1" ] || return 0
+  move_aside "$1" "$2"
+  mkdir -p "${2%/*}"
+  mv "$next/$1" "$2"
+}
+mkdir -p "$aside"
+[ -e "$aside/moved" ] || { each move_aside "$@"; touch "$aside/moved"; }
+each move_in "$@"
+touch "$aside/exchanged"
+sync
+"""
+# A preStop hook writes the marker even if its `member remove` fails, and the next start would then delete the data.
+DISCARD = r"""
+[ ! -e "$work/old" ] || { echo "the data is switched already" >&2; exit 1; }
+if [ -n "$marker" ] && [ -e "$work/new" ] && [ ! -e "$work/had-marker" ]; then rm -f "$marker"; fi
+rm -rf "$work"
+rmdir "${work%/*}" 2>/dev/null || true
+"""
+KEPT = r"""
+for kept in "${work%/*}"/*; do
+  [ -d "$kept/old" ] || continue
+  if [ -d "$kept/undone" ]; then state=undone; else state=old; fi
+  echo "${kept##*/} $state $(du -sk "$kept" | cut -f1)"
+done
+"""
+
+
+class MemberVolume:
+    """One member's volume, as its recovery Pod mounts it."""
+
+    def __init__(self, tools: Toolbox, target: RecoveryTarget, member: RecoveryMember) -> None:
+        self._cluster, self._target, self.member = tools.cluster, target, member
+        self._place = (target.user_cluster, recovery_pod_name(member, tools.settings))
+        self.data = posixpath.normpath(f"{DATA}/{member.data_path}")
+        self._log = posixpath.normpath(f"{DATA}/{member.log_path}") if member.log_path else ""
+        # Some start scripts empty the data directory, and take any file in it for data.
+        beside = DATA if self.data == DATA else posixpath.dirname(self.data)
+        self._work = f"{beside}/{directory_of(member.pod)}/{target.token}"
+        self._marker = f"{beside}/{REMOVAL_MARKER}" if target.has_start_scripts else ""
+
+    @property
+    def is_source(self) -> bool:
+        """Whether the examination has left the source's snapshot in this Pod."""
+        return self.member.pod == self._target.source_pod
+
+    async def run(self, container: str, command: list[str], seconds: float = LONG_SECONDS) -> CommandResult:
+        """Run a command in one of the Pod's two containers."""
+        return await self._cluster.execute(*self._place, container, command, seconds=seconds)
+
+    async def stream(
+        self, container: str, command: list[str], sink: Sink, *, silence: float
+    ) -> CommandResult:
+        """Run a command, and pass its output to the sink."""
+        return await self._cluster.stream(
+            *self._place, container, command, sink, seconds=2 * LONG_SECONDS, silence=silence
+        )
+
+    async def shell(self, what: str, script: str, *arguments: str, seconds: float = LONG_SECONDS) -> str:
+        """Run a script, and return its output; `CommandFailed` says `what` has failed."""
+        answer = await self.run(SHELL, self._script(script, *arguments), seconds)
+        return output_of(f"{what} for {self.member.pod}", answer)
+
+    async def upload(self, path: str, size: int, chunks: AsyncIterator[bytes]) -> None:
+        """Write a file of this size into the Pod."""
+        script = 'head -c "$2" >"$1.$$"; [ "$(stat -c %s "$1.$$")" = "$2" ]; mv "$1.$$" "$1"'
+        command = self._script(script, path, str(size))
+        output_of(
+            f"writing {path}",
+            await self._cluster.feed(*self._place, SHELL, command, chunks, seconds=LONG_SECONDS),
+        )
+
+    async def size_of(self, path: str) -> int:
+        """Return the size of a file; 0 if it does not exist."""
+        return int(await self.shell("stat", 'if [ -e "$1" ]; then stat -c %s "$1"; else echo 0; fi', path))
+
+    async def inspect(self) -> tuple[int, int, str]:
+        """Return the sizes of the database and of the write-ahead log, and the log's fingerprint; 0 if missing."""
+        database, log, fingerprint = (await self.shell("reading the volume", INSPECT)).split("\n")[:3]
+        return int(database), int(log) * 1024, fingerprint.partition(" ")[0]
+
+    async def copy_to(self, directory: str) -> None:
+        """Copy the member's data, so that etcd can be started on the copy."""
+        await self.shell("copying the data", COPY, directory)
+
+    async def must_have_room(self, directory: str, size: int) -> None:
+        """Raise `PreconditionFailed` unless the volume (`DATA`) or the node's disk (`SCRATCH`) has room for `size`."""
+        free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
+        place = (
+            str(self.member.volume) if directory == DATA else f"the ephemeral storage of {self.member.node}"
+        )
+        if problem := space_problem(place, free, size):
+            raise PreconditionFailed(problem)
+
+    async def restore_tool(self) -> tuple[str, bool]:
+        """Return the program that restores a snapshot in this release, and whether it can bump the revision."""
+        for tool in ("etcdutl", "etcdctl"):
+            try:
+                answer = await self.run(ETCD, [tool, "snapshot", "restore", "--help"], SHORT_SECONDS)
+            except (NotStarted, OutcomeUnknown) as error:
+                if "not found" not in str(error) and "no such file" not in str(error).lower():
+                    raise
+                continue
+            if answer.exit_code == 0 and "--initial-cluster-token" in answer.stdout + answer.stderr:
+                return tool, "--bump-revision" in answer.stdout + answer.stderr
+        raise PreconditionFailed("etcd's image has neither etcdutl nor an etcdctl that restores snapshots")
+
+    async def restore(self, file: str, directory: str, *options: str) -> None:
+        """Run `snapshot restore` into a directory that does not exist yet."""
+        tool, _ = await self.restore_tool()
+        answer = await self.run(
+            ETCD, [tool, "snapshot", "restore", file, f"--data-dir={directory}", *options]
+        )
+        output_of(f"{tool} snapshot restore for {self.member.pod}", answer)
+
+    async def is_prepared(self) -> bool:
+        """Whether the restored data lies beside the old data, or is in use already."""
+        return bool(await self.shell("test", '[ ! -d "$work/new" ] || echo yes'))
+
+    async def prepare(self, attempt: str, size: int) -> None:
+        """Restore `SOURCE` beside the old data, as this member of the new cluster, in the attempt's own directory."""
+        target, member, partial = self._target, self.member, f"{self._work}/partial-{attempt}"
+        await self.shell("making a directory on the volume", 'mkdir -p "$work"; rm -rf "$work"/partial-*')
+        await self.must_have_room(DATA, size + WAL_BYTES)
+        await self.restore(
+            SOURCE,
+            partial,
+            f"--name={member.name}",
+            f"--initial-cluster={identity.initial_cluster(target)}",
+            f"--initial-cluster-token={target.token}",
+            f"--initial-advertise-peer-urls={member.peer_url}",
+            *([f"--wal-dir={partial}/log"] if self._log else []),
+            *(
+                [f"--bump-revision={target.revision_bump}", "--mark-compacted"]
+                if target.revision_bump
+                else []
+            ),
+        )
+        member_id = identity.member_id(target, member) if target.has_start_scripts else ""
+        await self.shell("finishing the restored data", FINISH, partial, member_id)
+
+    async def exchange(self, aside: str, following: str) -> None:
+        """Move the present data into the directory `aside`, and the data of `following` into its place."""
+        paths = {"member": f"{self.data}/member", "log": self._log, "marker": self._marker}
+        paths["member_id"] = self.data + MEMBER_ID_FILE if self._target.has_start_scripts else ""
+        pairs = [word for name, path in paths.items() if path for word in (name, path)]
+        try:
+            await self.shell("switching the data", EXCHANGE, aside, following, *pairs)
+        except CommandFailed as error:
+            if error.exit_code == IN_USE:
+                raise PreconditionFailed(f"an etcd process has the data of {self.member.pod} open") from error
+            raise
+
+    async def discard(self) -> None:
+        """Delete the restored data that was never used, and a removal marker that our stop has caused."""
+        await self.shell("deleting the restored data", DISCARD)
+
+    async def kept_data(self) -> dict[str, tuple[bool, int]]:
+        """Return, by token, whether that recovery can be undone, and the bytes that its directory takes."""
+        lines = [line.split() for line in (await self.shell("listing the old data", KEPT)).splitlines()]
+        return {token: (state == "old", int(size) * 1024) for token, state, size in lines}
+
+    async def delete_kept_data(self) -> None:
+        """Delete what all recoveries have kept on this volume."""
+        await self.shell("deleting the old data", 'rm -rf "${work%/*}"')
+
+    def _script(self, script: str, *arguments: str) -> list[str]:
+        variables = "set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4\n"
+        places = [self.data, self._log or f"{self.data}/member/wal", self._work, self._marker]
+        return ["/bin/sh", "-c", variables + script, "sh", *places, *arguments]
+
+
+def directory_of(pod: str) -> str:
+    """Return the name of the directory with a member's old data."""
+    return f".replace-etcd-recovery-{pod}"

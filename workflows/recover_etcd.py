@@ -1,0 +1,276 @@
+"""`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
+
+The steps are in `recovery/procedure.py`.
+"""
+
+import asyncio
+from typing import Any, NoReturn
+
+from temporalio import workflow
+from temporalio.exceptions import ApplicationError
+
+from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.input import accept
+from workflows.recovery import procedure
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.recovery_plan import RecoveryPlanActivities as Planning
+    from activities.recovery_record import RecoveryRecordActivities as Record
+    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.phase import IRREVERSIBLE, Phase
+    from replace_etcd.models.recovery import WORKFLOW_TYPE, Action, RecoveryApproval, RecoveryRequest
+    from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution, SignedReason
+    from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+    from replace_etcd.recovery.actions import actions_of
+    from replace_etcd.temporal.details import held, refusal
+
+UNCHANGED = "etcd and its data were not changed"
+STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
+
+
+class _Ended(Exception):
+    """The run ends with this outcome, once its Pods and its record are deleted."""
+
+    def __init__(self, outcome: Outcome, reason: str = "") -> None:
+        super().__init__(reason)
+        self.outcome = outcome
+
+
+@workflow.defn(name=WORKFLOW_TYPE)
+class RecoverEtcd:
+    """Recovers one etcd cluster that has lost its quorum."""
+
+    def __init__(self) -> None:
+        self._run = Run()
+
+    @workflow.run
+    async def run(self, submitted: Any = None) -> ReplacementResult:
+        """Run the workflow; `submitted` is the JSON of a `RecoveryRequest`."""
+        self._run.report.begin(accept(RecoveryRequest, submitted))
+        # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
+        work = asyncio.create_task(self._recover_and_conclude_audit())
+        while not work.done():
+            try:
+                await workflow.wait([work])
+            except asyncio.CancelledError:
+                self._run.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
+                self._run.steps.request_stop()
+                self._run.publish()
+        await workflow.wait_condition(workflow.all_handlers_finished)
+        return work.result()
+
+    async def _recover_and_conclude_audit(self) -> ReplacementResult:
+        try:
+            result = await self._recover()
+        except (ApplicationError, asyncio.CancelledError):
+            await self._run.audit.conclude()
+            raise
+        await self._run.audit.conclude()
+        return result
+
+    async def _recover(self) -> ReplacementResult:
+        run = self._run
+        try:
+            is_resumed = await self._plan()
+            await self._wait_for_approval()
+            if is_resumed:
+                await self._take_over()
+            elif run.target.action is Action.DELETE_OLD_DATA:
+                await procedure.delete_old_data(run)
+                return run.report.finish(Outcome.RECOVERED, "the old data is deleted")
+            else:
+                await self._wait_until_nodes_are_off()
+                await procedure.prepare_and_stop(run)
+        except (_Ended, Stopped, StepFailed) as error:
+            return await self._roll_back(error)
+        run.pass_point_of_no_return()
+        while True:
+            try:
+                await procedure.switch_and_start(run)
+            except StepFailed as error:
+                await self._hold(error)
+            else:
+                is_undo = run.target.action is Action.UNDO
+                return run.report.finish(
+                    Outcome.RECOVERED, "the members have their old data again" if is_undo else ""
+                )
+
+    async def _plan(self) -> bool:
+        """Make the plan, and return whether it only finishes the switch of an earlier run."""
+        run = self._run
+        await self._plan_from_objects()
+        resume = run.plan.resume
+        is_resumed = resume is not None and resume.step in IRREVERSIBLE
+        if resume and not is_resumed and not run.request.dry_run:
+            await self._take_over()
+            await procedure.roll_back(run, everything=True)
+            run.steps.enter(Phase.PREFLIGHT)
+            await self._plan_from_objects()
+        if run.plan.resume is None:
+            await procedure.examine(run)
+        actions = [] if run.plan.refusals else actions_of(run.target)
+        run.report.plan = run.plan.model_copy(update={"recovery": run.target, "actions": actions})
+        run.audit.note(EventKind.PLANNED, plan=run.plan.model_dump(mode="json"))
+        self._must_not_be_refused()
+        if run.request.dry_run:
+            raise _Ended(Outcome.PLANNED)
+        return is_resumed
+
+    async def _plan_from_objects(self) -> None:
+        run = self._run
+        summary = f"plan the recovery of {run.request.user_cluster}"
+        run.report.plan = (await run.steps.run_read_only(Planning.plan_recovery, run.request, summary)).plan
+        self._must_not_be_refused()
+        assert run.plan.recovery is not None  # noqa: S101 - only a refused plan has no target
+        run.target = run.plan.recovery
+
+    def _must_not_be_refused(self) -> None:
+        if self._run.plan.refusals:
+            raise _Ended(Outcome.REFUSED, f"{refusal(self._run.plan)}; {UNCHANGED}")
+
+    async def _take_over(self) -> None:
+        """Claim the record of the unfinished run. Past the switch, no failure may lead to that run's rollback."""
+        run, resume = self._run, self._run.plan.resume
+        assert resume is not None  # noqa: S101 - both callers have checked
+        is_switched = resume.step in IRREVERSIBLE
+        run.steps.inherit(
+            run.request.limits, resume.previous_run_ids, resume.step if is_switched else Phase.PREFLIGHT
+        )
+        if is_switched:
+            run.pass_point_of_no_return()
+        run.steps.enter(resume.step if is_switched else Phase.EXAMINING)
+        await run.compensate(Record.claim_recovery_record)
+
+    async def _wait_for_approval(self) -> None:
+        run, limit = self._run, self._run.request.limits.approval
+        run.steps.enter(Phase.WAITING_FOR_APPROVAL)
+        is_answered = await run.questions.wait_for_approval(limit)
+        if run.steps.stop_requested:
+            raise Stopped
+        if not is_answered:
+            raise _Ended(Outcome.DECLINED, f"nobody approved within {limit}; {UNCHANGED}")
+        if declined := run.questions.declined:
+            raise _Ended(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
+
+    async def _wait_until_nodes_are_off(self) -> None:
+        run, nodes = self._run, ", ".join(node.name for node in self._run.target.lost_nodes)
+        if not nodes:
+            return
+        why = (
+            f"not Ready: {nodes}. A member may still run there. If you know that each machine is off, confirm it;"
+            " if a node can come back, abort, because its data may be newer"
+        )
+        run.steps.enter(Phase.HELD)
+        if await run.questions.wait_for_node_down(run.request.limits.hold, why) is None:
+            raise (
+                Stopped
+                if run.steps.stop_requested
+                else _Ended(Outcome.DECLINED, f"nobody confirmed that {nodes} is off")
+            )
+
+    async def _roll_back(self, error: _Ended | Stopped | StepFailed) -> ReplacementResult:
+        run = self._run
+        has_begun = "discard_restored_data" in run.steps.to_undo or "start_clients" in run.steps.to_undo
+        if isinstance(error, StepFailed) and error.lost_lock:
+            run.report.fail(
+                Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED,
+                f"{error}; this run changes nothing any more",
+            )
+        try:
+            if run.steps.to_undo:
+                await procedure.roll_back(run)
+        except StepFailed as lost:
+            run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {lost}; this run changes nothing any more")
+        if isinstance(error, _Ended):
+            if error.outcome is Outcome.PLANNED:
+                return run.report.finish(Outcome.PLANNED)
+            run.report.fail(error.outcome, str(error))
+        if isinstance(error, Stopped):
+            await run.report.end_as_cancelled(run.steps.rollback_summary)
+        if not has_begun:
+            run.report.fail(Outcome.REFUSED, f"{error}; {UNCHANGED}")
+        return run.report.fail(Outcome.ROLLED_BACK, f"{error}; {run.steps.rollback_summary}")
+
+    async def _hold(self, error: StepFailed) -> None:
+        """Ask people how to go on; returns only if somebody answers `retry`."""
+        run, reason = self._run, held(error.why, [], STAYS)
+        if error.lost_lock:
+            run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; this run changes nothing any more")
+        run.steps.enter(Phase.HELD)
+        await self._write_into_record(reason)
+        resolution, _ = await run.questions.hold(run.request.limits.hold, reason)
+        if resolution is None or resolution.choice is Choice.ABANDON:
+            await self._leave_incomplete(f"{error}; {STAYS}; the next recovery continues here")
+
+    async def _leave_incomplete(self, reason: str) -> NoReturn:
+        await self._write_into_record(reason, Outcome.LEFT_INCOMPLETE)
+        self._run.report.fail(Outcome.LEFT_INCOMPLETE, reason)
+
+    async def _write_into_record(self, reason: str, outcome: Outcome | None = None) -> None:
+        try:
+            await self._run.compensate(Record.note_recovery_reason, reason=reason, outcome=outcome)
+        except StepFailed as lost:
+            self._run.report.fail(Outcome.LEFT_INCOMPLETE, f"{reason}; {lost}")
+
+    @workflow.query(name="progress")
+    def progress(self) -> Progress:
+        """Return the phase, the steps so far, and the open question."""
+        return self._run.report.progress()
+
+    @workflow.update(name="approve")
+    async def approve(self, approval: RecoveryApproval) -> None:
+        """Approve the plan. `confirm` must be the name of etcd's StatefulSet."""
+        self._run.questions.approve(approval)
+
+    @workflow.update(name="decline")
+    async def decline(self, approval: Approval) -> None:
+        """Decline the plan."""
+        self._run.questions.decline(approval)
+
+    @workflow.update(name="resolve")
+    async def resolve(self, resolution: Resolution) -> None:
+        """End a hold: `retry` continues, and `abandon` leaves the recovery to the next run."""
+        self._run.questions.resolve(resolution)
+
+    @workflow.update(name="confirm_node_down")
+    async def confirm_node_down(self, reason: NodeDown) -> None:
+        """Confirm that every machine that the question names is off."""
+        self._run.questions.confirm_node_down(reason)
+
+    @workflow.update(name="abort")
+    async def abort(self, reason: SignedReason) -> None:
+        """Stop the recovery. Before the switch it rolls back; after the switch it runs to its end."""
+        self._run.questions.abort(reason)
+
+    @approve.validator
+    def _may_approve(self, approval: RecoveryApproval) -> None:
+        self._run.questions.must_wait_for("approve")
+        target = self._run.target
+        if approval.confirm.strip() not in (
+            target.stateful_set,
+            f"{target.user_cluster}/{target.stateful_set}",
+        ):
+            raise ApplicationError(
+                f"a recovery may lose writes: to approve it, set confirm to {target.stateful_set}"
+            )
+
+    @decline.validator
+    def _may_decline(self, approval: Approval) -> None:
+        del approval
+        self._run.questions.must_wait_for("decline")
+
+    @resolve.validator
+    def _may_resolve(self, resolution: Resolution) -> None:
+        self._run.questions.must_wait_for(f"resolve {resolution.choice.value}")
+
+    @confirm_node_down.validator
+    def _may_confirm_node_down(self, reason: NodeDown) -> None:
+        del reason
+        self._run.questions.must_wait_for("confirm_node_down")
+
+    @abort.validator
+    def _may_abort(self, reason: SignedReason) -> None:
+        del reason
+        if outcome := self._run.report.outcome:
+            raise ApplicationError(f"this recovery has ended: {outcome.value}")
