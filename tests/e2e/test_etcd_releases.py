@@ -1,9 +1,11 @@
 """What depends on etcd's release, played on real members: hashes after a compaction, promotion and authentication."""
 
 import asyncio
+import json
 import re
 import shlex
 from functools import partial
+from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
@@ -17,15 +19,17 @@ from replace_etcd.errors import NoProgress
 from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.phase import Phase
 from replace_etcd.preflight.state import Findings
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from replace_etcd.survey.one_etcd import check_health
 from tests.support.etcd_checks import NAMESPACE, check, deploy, refusals
+from tests.support.faults.proxy import Held, Rule, on
 from tests.support.loopback_etcd import FAILED, SURVIVORS, loopback_etcd
 from tests.support.needs import etcd_for_root
-from tests.support.product import nothing_lost, product_in_lab
+from tests.support.product import WITHIN, nothing_lost, product_behind_proxy, product_in_lab, replaced, until
 from tests.support.records import record
 from tests.support.scripted_etcd import NAMES
 
@@ -132,6 +136,54 @@ async def test_refused_promotion_ends_the_wait_although_a_writer_raises_the_lear
         finally:
             await cancelled(writer)
         assert (await etcd.status(FAILED)).raft_applied_index > before.raft_applied_index + 3
+
+
+@pytest.mark.needs("etcd-3.7", "namespaces")
+async def test_run_holds_while_the_promotion_is_refused_and_ends_after_a_retry(tmp_path):
+    """Authentication is enabled just before the promotion, and the user of the pods may only read and write."""
+    promotion, retry = Held(), {"choice": "retry", "by": "ann"}
+    async with product_behind_proxy(tmp_path, LabOptions(etcd=newest_of("3.7"))) as product:
+
+        async def do(words):
+            answer = await product.etcdctl("kube-etcd-0", *words.split())
+            assert answer.exit_code == 0, answer.stderr
+
+        async def learners_index():
+            answer = await product.etcdctl("kube-etcd-1", "endpoint", "status", "-w", "json")
+            return json.loads(answer.stdout)[0]["Status"]["raftAppliedIndex"]
+
+        async def holds_for_the_refusal():
+            await do("put key value")
+            progress = await product.progress(handle)
+            if progress.waiting_for and "etcd refuses the promotion" not in progress.reason:
+                await handle.execute_update("resolve", retry)  # the withheld promotion has timed out
+                return ""
+            return progress.waiting_for and progress.reason
+
+        product.set_proxy_rules(Rule(on(path="exec.*command=member&command=promote"), promotion, times=None))
+        await product.destroy()
+        handle = await product.start(limits={"rejoin": "PT10S"})
+        await asyncio.wait_for(promotion.arrived.wait(), WITHIN)
+        user, before = Path(documented_access(Settings()).cert).stem, await learners_index()
+        for words in (
+            "user add root:secret",
+            "user grant-role root root",
+            "role add writer",
+            "role grant-permission writer readwrite key",
+            f"user add {user} --no-password",
+            f"user grant-role {user} writer",
+            "auth enable",
+        ):
+            await do(words)
+        promotion.release()
+
+        assert "permission denied" in await until(holds_for_the_refusal)
+        await do("auth disable --user=root:secret")
+        assert await learners_index() > before
+        assert [member.name for member in await product.members() if member.learner] == ["kube-etcd-1"]
+
+        await handle.execute_update("resolve", retry)
+        replaced(await product.result(handle), await product.judgement())
 
 
 @pytest.mark.parametrize(
