@@ -106,8 +106,6 @@ STEPS = (
     NotificationActivities,
 )
 SCHEDULE_RETRY_SECONDS = 5.0
-YOUNG_OBJECTS = 50_000
-"""Allocations between two garbage collections; with Python's default, one list of pods or nodes triggers dozens."""
 
 
 @asynccontextmanager
@@ -241,7 +239,6 @@ def main() -> int:
         return 2
     _allow_open_files()
     gc.freeze()  # imported modules live forever, so the garbage collector need not scan them
-    gc.set_threshold(YOUNG_OBJECTS)
     try:
         with suppress(KeyboardInterrupt), _traces(settings) as traces:
             asyncio.run(run(settings, traces))

@@ -2,7 +2,7 @@
 
 User input (`Input`) rejects unknown fields, so that a misspelt field is not silently ignored. Step inputs and results
 (`Message`) ignore unknown fields, so that workers of different releases can read each other's data (docs/contract.md,
-Names).
+Names). A model is built at its first use, because a command needs only a few of them.
 """
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -11,14 +11,19 @@ from pydantic import BaseModel, ConfigDict, Field
 class Input(BaseModel):
     """The base of models that a person or a tool sends. Unknown fields are rejected."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
 class Message(BaseModel):
     """The base of models that one part of replace-etcd sends to another part. Unknown fields are ignored."""
 
     model_config = ConfigDict(
-        extra="ignore", frozen=True, validate_by_name=True, validate_by_alias=True, serialize_by_alias=True
+        extra="ignore",
+        frozen=True,
+        validate_by_name=True,
+        validate_by_alias=True,
+        serialize_by_alias=True,
+        defer_build=True,
     )
 
 

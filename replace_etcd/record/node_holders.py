@@ -5,12 +5,12 @@ Nothing in Kubernetes removes them if the run is terminated, or if its namespace
 cordon keeps a pod from starting on data that must not serve, so every doubt leaves the node as it is.
 """
 
+import logging
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
 
 from pydantic import ValidationError
-from temporalio import activity
 
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, Object
 from replace_etcd.errors import Forbidden, Invalid
@@ -29,6 +29,10 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.steps import LONG_AGO, Fence
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
+
+_LOG = logging.getLogger(
+    __name__
+)  # not the activity's: `diagnose` imports this module, and must not import Temporal
 
 
 class HolderState(Enum):
@@ -117,11 +121,9 @@ async def release_from_gone_holders(tools: Toolbox, node: Object, *, but: str = 
         try:
             node = await tools.cluster.patch(NODE, name, None, [guard, *operations])
         except Invalid as error:
-            activity.logger.info(
-                f"{name} was not released from {user_cluster}, and is examined again: {error}"
-            )
+            _LOG.info(f"{name} was not released from {user_cluster}, and is examined again: {error}")
             break
-        activity.logger.warning(f"{name} was released from the replacement of {user_cluster}: {holder.why}")
+        _LOG.warning(f"{name} was released from the replacement of {user_cluster}: {holder.why}")
         released.append(holder)
     return released
 

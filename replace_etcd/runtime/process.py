@@ -6,15 +6,20 @@ module runs the exit functions, flushes the streams, and skips the shutdown of t
 """
 
 import atexit
+import gc
 import logging
 import os
 import sys
 from collections.abc import Callable
 from typing import NoReturn
 
+YOUNG_OBJECTS = 50_000
+"""Allocations between two garbage collections. With Python's default, imports and lists of pods trigger hundreds."""
+
 
 def run_and_exit(main: Callable[[], int | None]) -> NoReturn:
     """Run a main function and exit with its code; after an exception, print it and exit with 1."""
+    gc.set_threshold(YOUNG_OBJECTS)
     code: int | str | None
     try:
         code = main()
