@@ -32,6 +32,7 @@ SECTIONS = {
         "diagnose": Command("diagnose:diagnose", "Show what is wrong with each etcd, and the next command."),
         "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),
         "start": Command("start:start", "Replace one failed etcd member, or all failed members."),
+        "recover": Command("recover:recover", "Restore an etcd cluster that has lost its quorum."),
         "take-over": Command("take_over:take_over", "Clean up after a replacement that no longer runs."),
     },
     "Answer a running replacement": {

@@ -15,15 +15,16 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
-from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.cli import questions, terminal
+from replace_etcd.cli import invocation, questions, terminal
 from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
 from replace_etcd.cli.follow import follow
 from replace_etcd.cli.procedures import PROCEDURES, Changes, Standing
 from replace_etcd.cli.questions import APPROVAL, Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
+from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.temporal import answer_commands, replacements, search_attributes
@@ -41,18 +42,13 @@ SETTLE_SECONDS = 3.0
 """How long a parent gets to start its next replacement, before unanswered questions end the command."""
 TIMED_OUT = ("ran out of time", "the worker stopped reporting")
 """How `workflows.engine.errors` words a timeout."""
-NO_TERMINAL = "there is no terminal to ask in, and --yes was not given"
+NO_TERMINAL = "there is no terminal to ask in, and {} was not given"
 
 
 async def open_run(client: Client, workflow_id: str) -> Run | None:
     """The run of a workflow id, if it has not ended."""
-    try:
-        run = await client.get_workflow_handle(workflow_id).describe()
-    except RPCError as error:
-        if error.status is not RPCStatusCode.NOT_FOUND:
-            raise
-        return None
-    return run if run.status is WorkflowExecutionStatus.RUNNING else None
+    run = await replacements.newest_run(client, workflow_id)
+    return run if run and run.status is WorkflowExecutionStatus.RUNNING else None
 
 
 async def root_of(client: Client, run: Run) -> Run:
@@ -80,6 +76,43 @@ def how_to_go_on(run: Run, *, can_roll_back: bool) -> str:
     return text + (abort if can_roll_back else "")
 
 
+class Approver:
+    """Answers the question for approval: from the options, else in the terminal, else by declining."""
+
+    def __init__(self, client: Client, *, by: str, yes: bool = False, confirm: str | None = None) -> None:
+        self._client, self._by, self._yes, self._confirm = client, by, yes, confirm
+        self._answered: set[tuple[str, datetime | None]] = set()
+        self.lacked_terminal = False
+        """Whether the plan was declined because nobody could be asked."""
+
+    async def answer(self, run: Run, progress: Progress, view: ProgressView) -> None:
+        """Answer once. A mistyped name is asked for again with the next progress; a wrong `--confirm` declines."""
+        question = (run.id, progress.waiting_since)
+        if question in self._answered:
+            return
+        answer = self._without_asking(run) or await _ask(self._client, run, progress, view, self._by)
+        if not isinstance(answer, Answer):
+            return
+        if await _send(self._client, run, answer) or not isinstance(answer.argument, RecoveryApproval):
+            self._answered.add(question)
+        elif self._confirm is not None:
+            self._answered.add(question)
+            await _send(self._client, run, self._decline("--confirm does not name etcd's StatefulSet"))
+
+    def _without_asking(self, run: Run) -> Answer | None:
+        if self._confirm is not None:
+            approval = RecoveryApproval(approver=self._by, comment="with --confirm", confirm=self._confirm)
+            return Answer("approve", approval)
+        if self._yes:
+            return Answer("approve", Approval(approver=self._by, comment="with --yes"))
+        self.lacked_terminal = not terminal.is_present()
+        option = "--confirm" if run.workflow_type == RECOVERY else "--yes"
+        return self._decline(NO_TERMINAL.format(option)) if self.lacked_terminal else None
+
+    def _decline(self, why: str) -> Answer:
+        return Answer("decline", Approval(approver=self._by, comment=why))
+
+
 class Attendant:
     """Attends one run, and the runs that share its task queue. The session must have locked that queue."""
 
@@ -91,18 +124,18 @@ class Attendant:
         *,
         by: str,
         yes: bool = False,
+        confirm: str | None = None,
         verbose: bool = False,
     ) -> None:
         self._session, self._client, self._run, self._narrator = session, session.client, run, narrator
-        self._by, self._yes, self._verbose = by, yes, verbose
+        self._by, self._verbose = by, verbose
+        self.approver = Approver(session.client, by=by, yes=yes, confirm=confirm)
         self._seen: dict[str, Progress] = {}
         self._answered: set[tuple[str, datetime | None]] = set()
         self._unanswered: set[tuple[str, datetime | None]] = set()
         self._stuck_since: float | None = None
         self._back_at, self._last_poll = datetime.now(UTC), time.time()
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
-        self.lacked_terminal = False
-        """Whether the plan was declined because nobody could be asked."""
 
     async def attend(self, first: Callable[[], Awaitable[None]] | None = None) -> replacements.Ending:
         """Return how the run has ended; raise `CliError` if it is left suspended. No step runs before `first` ends."""
@@ -112,6 +145,7 @@ class Attendant:
                 ending = await _first_of(self._follow_all(), self._signals.get(), self._watch_machine())
                 if isinstance(ending, replacements.Ending):
                     self._session.state.forget_queue(self._run.task_queue)
+                    self._session.remove_links(self._run.id)
                     return ending
                 print_message("stopping after the current step")
                 await self._session.stop_worker()
@@ -126,7 +160,7 @@ class Attendant:
     async def stop(self, reason: SignedReason) -> None:
         """Stop every run. Each rolls back if it can, and is finished otherwise."""
         stops = [
-            self._send(run, Answer("abort", reason))
+            _send(self._client, run, Answer("abort", reason))
             if PROCEDURES[run.workflow_type].has_abort
             else self._client.get_workflow_handle(run.id).cancel()
             for run in await self._open_runs()
@@ -219,6 +253,9 @@ class Attendant:
     async def _handle(self, run: Run, progress: Progress, view: ProgressView) -> bool:
         """Answer the run's question, if it has a new one; return whether a question is left open."""
         self._seen[run.id] = progress
+        if progress.waiting_for == APPROVAL:
+            await self.approver.answer(run, progress, view)
+            return False
         question = (run.id, progress.waiting_since)
         if not progress.waiting_for or question in self._answered:
             return False
@@ -226,9 +263,7 @@ class Attendant:
             return True
         answer = self._answer_without_asking(progress, view)
         if answer is None and terminal.is_present():
-            with view.paused():
-                asking = questions.ask(PROCEDURES[run.workflow_type], progress, self._by)
-                reply = await _first_of(asking, self._until_answered_elsewhere(run, progress))
+            reply = await _ask(self._client, run, progress, view, self._by)
             if isinstance(reply, Progress):
                 return False
             answer = reply
@@ -236,16 +271,10 @@ class Attendant:
             self._unanswered.add(question)
             return True
         self._answered.add(question)
-        await self._send(run, answer)
+        await _send(self._client, run, answer)
         return False
 
     def _answer_without_asking(self, progress: Progress, view: ProgressView) -> Answer | None:
-        if progress.waiting_for == APPROVAL:
-            if self._yes:
-                return Answer("approve", Approval(approver=self._by, comment="with --yes"))
-            self.lacked_terminal = not terminal.is_present()
-            declined = Answer("decline", Approval(approver=self._by, comment=NO_TERMINAL))
-            return declined if self.lacked_terminal else None
         failed = [step for step in progress.steps if step.error][-1:]
         if progress.waiting_for == "resolve" and self.was_cut_short(failed):
             self._back_at = datetime.now(UTC)  # only once
@@ -253,23 +282,6 @@ class Attendant:
             view.say(f"{why}; checking everything again")
             return Answer("resolve", Resolution(choice=Choice.RETRY, by=self._by, reason=why))
         return None
-
-    async def _until_answered_elsewhere(self, run: Run, asked: Progress) -> Progress:
-        while True:
-            await asyncio.sleep(POLL_SECONDS)
-            now = await replacements.progress(replacements.handle(self._client, run.id, None))
-            if now and now.waiting_since != asked.waiting_since:
-                return now
-
-    async def _send(self, run: Run, answer: Answer) -> None:
-        try:
-            await replacements.answer(
-                replacements.handle(self._client, run.id, None), *answer, within=ANSWER_TIMEOUT
-            )
-        except replacements.AnswerRejected as error:
-            print_message(f"the answer was rejected: {error}")
-        except TimeoutError as error:
-            raise CliError(f"{error}\n{how_to_go_on(run, can_roll_back=False)}", Exit.FAILED) from None
 
     async def _end_if_stuck(self, open_questions: list[bool], *, has_children: bool) -> None:
         """End the command if nothing advances without an answer that nobody gives here."""
@@ -329,6 +341,40 @@ class Attendant:
         if choice == "continue":
             return None
         raise CliError(how_to_go_on(self._run, can_roll_back=changes != {Changes.IRREVERSIBLE}), 128 + number)
+
+
+async def _ask(
+    client: Client, run: Run, asked: Progress, view: ProgressView, by: str
+) -> Answer | Progress | None:
+    """Ask in the terminal; the new progress if somebody else answers first, and None if the person answers later."""
+
+    async def answered_elsewhere() -> Progress:
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            now = await replacements.progress(replacements.handle(client, run.id, None))
+            if now and now.waiting_since != asked.waiting_since:
+                return now
+
+    with view.paused():
+        asking = questions.ask(PROCEDURES[run.workflow_type], asked, by)
+        reply: Answer | Progress | None = await _first_of(asking, answered_elsewhere())
+    return reply
+
+
+async def _send(client: Client, run: Run, answer: Answer) -> bool:
+    """Return whether the run has accepted the answer."""
+    try:
+        await replacements.answer(replacements.handle(client, run.id, None), *answer, within=ANSWER_TIMEOUT)
+    except replacements.AnswerRejected as error:
+        print_message(f"the answer was rejected: {error}")
+        return False
+    except TimeoutError as error:
+        go_on = f"check with:\n  replace-etcd status {answer_commands.user_cluster_of(run.id)}"
+        raise CliError(
+            f"{error}\n{how_to_go_on(run, can_roll_back=False) if invocation.is_local() else go_on}",
+            Exit.FAILED,
+        ) from None
+    return True
 
 
 def _children_of(run: Run | None) -> list[str]:

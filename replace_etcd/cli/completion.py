@@ -40,9 +40,7 @@ def _list_user_clusters(condition: str) -> list[str]:
 
     async def query() -> list[str]:
         client = await service.connect()
-        runs = client.list_workflows(
-            f"WorkflowType = '{replacements.WORKFLOW}'{condition}", limit=MAX_REPLACEMENTS
-        )
+        runs = client.list_workflows(f"{replacements.OF_WORKFLOWS}{condition}", limit=MAX_REPLACEMENTS)
         names = [run.typed_search_attributes.get(search_attributes.USER_CLUSTER) async for run in runs]
         return list(dict.fromkeys(name for name in names if name))
 

@@ -16,7 +16,7 @@ from pydantic import ValidationError
 from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.workflowservice.v1 import DeleteWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowExecutionDescription
-from temporalio.service import RPCError, RPCStatusCode
+from temporalio.service import RPCError
 
 from replace_etcd.cli import invocation
 from replace_etcd.cli.exits import CliError, Exit, print_message
@@ -87,13 +87,14 @@ async def connect_without_worker(
     *, needs_worker: bool = False
 ) -> AsyncIterator[tuple[Client, Session | None]]:
     """A client and, in local mode, the session. With `needs_worker` the caller is going to start the local worker."""
+    chosen = settings()  # an invalid setting is reported before any connection is tried
     async with temporal_errors():
         if not invocation.is_local():
             yield await service.connect(), None
             return
         from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
 
-        async with local_mode.session(settings(), needs_worker=needs_worker) as session:
+        async with local_mode.session(chosen, needs_worker=needs_worker) as session:
             yield session.client, session
 
 
@@ -111,14 +112,11 @@ async def temporal_errors() -> AsyncIterator[None]:
         raise CliError(f"Temporal returned an error: {in_words(error)}", Exit.FAILED) from None
 
 
-async def describe(client: Client, workflow_id: str) -> WorkflowExecutionDescription:
-    """Describe the newest run of a workflow id; raise `CliError` if Temporal has no such workflow."""
-    try:
-        return await client.get_workflow_handle(workflow_id).describe()
-    except RPCError as error:
-        if error.status is not RPCStatusCode.NOT_FOUND:
-            raise
-    known = []
+async def describe(client: Client, name: str) -> WorkflowExecutionDescription:
+    """Describe the run that a user cluster or a workflow id names; raise `CliError` if Temporal has none."""
+    if found := await replacements.find(client, name, settings().admin_cluster):
+        return found
+    workflow_id, known = workflow_id_of(name), []
     with suppress(RPCError):  # only a suggestion
         known = [user_cluster_of(run.id) async for run in client.list_workflows(limit=NAMES_TO_COMPARE)]
     near = did_you_mean(user_cluster_of(workflow_id), known)

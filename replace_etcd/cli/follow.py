@@ -27,11 +27,18 @@ questions, so the view does not print the commands for that."""
 
 
 async def follow(
-    run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None = None
+    run: replacements.Handle,
+    view: ProgressView,
+    on_progress: OnProgress | None = None,
+    *,
+    only_approval: bool = False,
 ) -> replacements.Ending:
-    """Print each step of the run when the step finishes; return how the run ended."""
+    """Print each step of the run when the step finishes; return how the run ended.
+
+    With `only_approval`, `on_progress` answers no other question, so the view prints the commands for those.
+    """
     end = retry_during_outage(run, lambda: replacements.ending(run), view.say)
-    tasks = {asyncio.create_task(end), asyncio.create_task(_poll(run, view, on_progress))}
+    tasks = {asyncio.create_task(end), asyncio.create_task(_poll(run, view, on_progress, only_approval))}
     try:
         (first, *_), _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         ending: replacements.Ending = first.result()  # the polling task ends only by raising
@@ -44,7 +51,9 @@ async def follow(
     return ending
 
 
-async def _poll(run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None) -> NoReturn:
+async def _poll(
+    run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None, only_approval: bool
+) -> NoReturn:
     if run.id.startswith(ID_PREFIX):  # that workflow continues as a new run when its history grows long
         run = _handle(run, run.id, None)
     running: dict[str, str] = {}
@@ -54,7 +63,8 @@ async def _poll(run: replacements.Handle, view: ProgressView, on_progress: OnPro
         except RPCError:
             pass  # the task that waits for the end of the run reports a lasting outage
         else:
-            view.update(progress, attempt, with_answers=on_progress is None)
+            is_left_open = only_approval and progress is not None and progress.waiting_for != "approval"
+            view.update(progress, attempt, with_answers=on_progress is None or is_left_open)
             running = progress.overview.running if progress and progress.overview else {}
             view.update_replicas(await _progress_of_replicas(run, running))
             if progress and on_progress:

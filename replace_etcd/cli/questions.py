@@ -9,7 +9,6 @@ from replace_etcd.cli.procedures import Procedure
 from replace_etcd.models import Input
 from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution, SignedReason
 from replace_etcd.models.result import Progress
-from replace_etcd.temporal.answer_commands import ANSWERS
 
 APPROVAL = "approval"
 LATER = "later"
@@ -30,15 +29,19 @@ class Answer(NamedTuple):
 async def ask(procedure: Procedure, progress: Progress, by: str) -> Answer | None:
     """Ask the person; None if they leave the question for later."""
     if progress.waiting_for == APPROVAL:
-        is_approved = await procedure.approves(progress)
+        approval = await procedure.approval(by)
         return Answer(
-            "approve" if is_approved else "decline", Approval(approver=by, comment="in the terminal")
+            "approve" if approval else "decline", approval or Approval(approver=by, comment="in the terminal")
         )
-    offered = {word: ANSWERS[choice].meaning for word, choice in WORDS.items() if choice in progress.choices}
+    offered = {
+        word: procedure.answers[choice].meaning
+        for word, choice in WORDS.items()
+        if choice in progress.choices
+    }
     try:
         word = await terminal.choose(offered | {LATER: "exit now; the same command asks again"})
         if word == "off":
-            return await _ask_how_node_is_off(by) or await ask(procedure, progress, by)
+            return await _ask_how_node_is_off(procedure, by) or await ask(procedure, progress, by)
     except terminal.NoAnswer:
         return None
     if word == "abort":
@@ -48,9 +51,9 @@ async def ask(procedure: Procedure, progress: Progress, by: str) -> Answer | Non
     return Answer("resolve", Resolution(choice=Choice(word), by=by, reason="in the terminal"))
 
 
-async def _ask_how_node_is_off(by: str) -> Answer | None:
+async def _ask_how_node_is_off(procedure: Procedure, by: str) -> Answer | None:
     reason = await terminal.ask("How do you know that the machine is off? (An empty line goes back.)")
     if not reason:
         return None
-    taint = await terminal.confirm(OUT_OF_SERVICE)
+    taint = procedure.moves_volume and await terminal.confirm(OUT_OF_SERVICE)
     return Answer("confirm_node_down", NodeDown(by=by, reason=reason, out_of_service=taint))

@@ -4,6 +4,7 @@ import asyncio
 import getpass
 import os
 import secrets
+import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from importlib import import_module
@@ -23,6 +24,7 @@ from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_k
 from replace_etcd.local import LocalError
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
+from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
@@ -88,12 +90,35 @@ class Session:
         """Stop the worker. Its runs are suspended until a worker polls their task queue again."""
         await self._worker.aclose()
 
+    def link_snapshot(self, workflow_id: str, file: Path) -> str:
+        """Let the worker, which reads only its snapshot directory, read this absolute path; return its name there.
+
+        The link stays until `remove_links`, because a suspended run may not have read the file yet.
+        """
+        name = Path(workflow_id, *file.parts[1:])
+        if directory := self._settings.snapshot_dir:  # without one, the plan is refused
+            try:
+                (directory / name).parent.mkdir(parents=True, exist_ok=True)
+                if not (directory / name).is_symlink():
+                    (directory / name).symlink_to(file)
+            except OSError as error:
+                raise LocalError(f"{file} cannot be linked into the snapshot directory: {error}") from error
+        return str(name)
+
+    def remove_links(self, workflow_id: str) -> None:
+        """Remove the links of a run that has ended, but not the files that they name."""
+        if directory := self._settings.snapshot_dir:
+            shutil.rmtree(directory / workflow_id, ignore_errors=True)
+
     async def remove_old_snapshots(self) -> list[Path]:
-        """Apply the rule for old snapshots. A namespace has a record until its replacement is finished."""
+        """Apply the rule for old snapshots. A namespace has a record until its replacement or recovery is finished."""
 
         async def is_unfinished(namespace: str) -> bool:
+            names = (self._settings.record, self._settings.record + RECORD_SUFFIX)
             try:
-                return await self._cluster.get(CONFIG_MAP, self._settings.record, namespace) is not None
+                return any(
+                    [await self._cluster.get(CONFIG_MAP, name, namespace) is not None for name in names]
+                )
             except ReplacementError:
                 return True
 

@@ -68,11 +68,11 @@ class State:
         (self.directory / QUEUES / task_queue).unlink(missing_ok=True)
 
     async def remove_old_snapshots(self, is_unfinished: Callable[[str], Awaitable[bool]]) -> list[Path]:
-        """Delete the files older than `KEEP_SNAPSHOTS`, except in namespaces with an unfinished replacement."""
+        """Delete the files older than `KEEP_SNAPSHOTS`, except in namespaces with an unfinished run."""
         before, removed = time.time() - KEEP_SNAPSHOTS.total_seconds(), []
         for folder in self.snapshots.iterdir():
             with suppress(FileNotFoundError):  # another command removes them, too
-                old = [file for file in folder.glob("*") if file.is_file() and file.stat().st_mtime < before]
+                old = [file for file in folder.glob("*") if file.is_file() and file.lstat().st_mtime < before]
                 if old and not await is_unfinished(folder.name):
                     for file in old:
                         file.unlink()

@@ -4,6 +4,7 @@ User clusters in two admin clusters may have the same name, so the workflow ids 
 name. The ids of an unnamed admin cluster do not, so it needs a Temporal namespace to itself.
 """
 
+from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 
 PLAN_PREFIX = "plan-etcd."
@@ -18,8 +19,8 @@ def prefix_of(prefix: str, admin_cluster: str) -> str:
 
 
 def belongs_to_another_admin_cluster(admin_cluster: str, workflow_id: str, user_cluster: str | None) -> bool:
-    """Whether the workflow id belongs to a replacement or plan in another admin cluster; false for a free-form id."""
-    if not workflow_id.startswith((REPLACEMENT_PREFIX, PLAN_PREFIX)):
+    """Whether the workflow id belongs to a run in another admin cluster; false for a free-form id."""
+    if not workflow_id.startswith((REPLACEMENT_PREFIX, PLAN_PREFIX, RECOVERY_PREFIX)):
         return False
     _, *names = workflow_id.split(".")
     named = names[0] if names[1:2] == [user_cluster] else ""

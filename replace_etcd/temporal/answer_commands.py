@@ -1,7 +1,9 @@
 """The commands with which an operator answers a waiting replacement, as the Web UI and the command line show them."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
 
 REPLACEMENT_PREFIX = "replace-etcd."
 
@@ -42,13 +44,34 @@ ANSWERS = {
         _SIGNED,
     ),
 }
+RECOVERY_ANSWERS = ANSWERS | {
+    "approve": AnswerCommand(
+        "carry out this plan; NAME is the name of etcd's StatefulSet",
+        "approve {} --confirm NAME",
+        "approve",
+        {"approver": "YOU", "confirm": "NAME"},
+    ),
+    "resolve retry": replace(ANSWERS["resolve retry"], meaning="repeat what has failed, and continue"),
+    "resolve abandon": replace(
+        ANSWERS["resolve abandon"],
+        meaning="end the run, with the clients stopped; the next recovery continues",
+    ),
+    "confirm_node_down": replace(
+        ANSWERS["confirm_node_down"], meaning="only if each machine is off: its member gets a new volume"
+    ),
+}
+
+
+def answers_of(workflow_id: str) -> dict[str, AnswerCommand]:
+    """The answers of a recovery, or else of a replacement."""
+    return RECOVERY_ANSWERS if workflow_id.startswith(RECOVERY_PREFIX) else ANSWERS
 
 
 def user_cluster_of(workflow_id: str) -> str:
     """The shortest name for the command line: the user cluster, or the workflow id.
 
-    The workflow id is used for a plan and for a named admin cluster, because it identifies the same run whatever the
-    shell's settings are.
+    The workflow id is used for a plan, a recovery and a named admin cluster, because it identifies the same run
+    whatever the shell's settings are.
     """
     name = workflow_id.removeprefix(REPLACEMENT_PREFIX)
     return workflow_id if "." in name else name
@@ -56,12 +79,12 @@ def user_cluster_of(workflow_id: str) -> str:
 
 def command(choice: str, workflow_id: str) -> str:
     """The `replace-etcd` command that gives this answer."""
-    return f"replace-etcd {ANSWERS[choice].command.format(user_cluster_of(workflow_id))}"
+    return f"replace-etcd {answers_of(workflow_id)[choice].command.format(user_cluster_of(workflow_id))}"
 
 
 def temporal_command(choice: str, workflow_id: str) -> str:
     """The `temporal` CLI command that gives this answer."""
-    answer = ANSWERS[choice]
+    answer = answers_of(workflow_id)[choice]
     return (
         f"temporal workflow update execute \\\n"
         f"  --workflow-id {workflow_id} \\\n"

@@ -15,7 +15,7 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.temporal.answer_commands import ANSWERS, command, temporal_command
+from replace_etcd.temporal.answer_commands import answers_of, command, temporal_command
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -90,7 +90,7 @@ def _question(workflow_id: str, progress: Progress) -> list[str]:
             lines += [f"> {each}" for each in quoted]
         lines.append("")
     for choice in progress.choices:
-        lines += [f"**{choice}**: {ANSWERS[choice].meaning}", "", "```"]
+        lines += [f"**{choice}**: {answers_of(workflow_id)[choice].meaning}", "", "```"]
         lines += [command(choice, workflow_id), temporal_command(choice, workflow_id), "```", ""]
     return lines
 

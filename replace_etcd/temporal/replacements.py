@@ -1,4 +1,4 @@
-"""Client calls for replacements in Temporal: start one, answer it, read its progress, and wait for its end.
+"""Client calls for replacements and recoveries: start one, answer it, read its progress, and wait for its end.
 
 The command line and the HTTP API share this module.
 """
@@ -24,6 +24,7 @@ from temporalio.client import (
     Client,
     WorkflowExecution,
     WorkflowExecutionDescription,
+    WorkflowExecutionStatus,
     WorkflowFailureError,
     WorkflowHandle,
     WorkflowQueryFailedError,
@@ -41,16 +42,22 @@ from temporalio.exceptions import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models import Input
+from replace_etcd.models import Input, recovery
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, prefix_of
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
-from replace_etcd.temporal.search_attributes import FAILED_REPLICA, REQUESTED_BY
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
 
 WORKFLOW = "ReplaceEtcdReplica"
 """The type of the workflow, which is `workflows/replace_etcd_replica.py`."""
+WORKFLOWS = (WORKFLOW, recovery.WORKFLOW_TYPE)
+"""The types that act on one etcd cluster, and have the same query, updates and result."""
+OF_WORKFLOWS = f"WorkflowType IN {WORKFLOWS}"
+Request = ReplacementRequest | RecoveryRequest
 Handle = WorkflowHandle[Any, ReplacementResult]
 
 # The server ends a worker's poll after at most a minute, so a worker that polled longer ago has gone.
@@ -99,11 +106,14 @@ class AnswerRejected(Exception):
         self.is_running = is_running
 
 
-def workflow_id(request: ReplacementRequest, admin_cluster: str = "") -> str:
+def workflow_id(request: Request, admin_cluster: str = "") -> str:
     """The workflow id for a request.
 
     Replacements have one id per user cluster, so that Temporal refuses a second replacement; each plan has its own id.
+    The dry run of a recovery has the id of the recovery, because it holds the record.
     """
+    if isinstance(request, RecoveryRequest):
+        return recovery_id_of(request.user_cluster, admin_cluster)
     if not request.dry_run:
         return f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{request.user_cluster}"
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
@@ -115,19 +125,59 @@ def workflow_id_of(name: str, admin_cluster: str = "") -> str:
     return name if "." in name else f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{name}"
 
 
-def payload(request: ReplacementRequest) -> dict[str, Any]:
+def recovery_id_of(user_cluster: str, admin_cluster: str = "") -> str:
+    """The workflow id of a user cluster's recoveries."""
+    return f"{prefix_of(recovery.ID_PREFIX, admin_cluster)}{user_cluster}"
+
+
+async def find(client: Client, name: str, admin_cluster: str = "") -> WorkflowExecutionDescription | None:
+    """The newest run of a workflow id, or the replacement or recovery of a user cluster; None if there is none.
+
+    A running one comes before an ended one, a recovery before a held replacement, and otherwise the newer one.
+    """
+    ids = [
+        workflow_id_of(name, admin_cluster),
+        *([] if "." in name else [recovery_id_of(name, admin_cluster)]),
+    ]
+    runs = [run for each in ids if (run := await newest_run(client, each))]
+
+    def rank(run: WorkflowExecutionDescription) -> tuple[bool, bool, datetime]:
+        is_running = run.status is WorkflowExecutionStatus.RUNNING
+        is_held = run.workflow_type == WORKFLOW and run.typed_search_attributes.get(PHASE) == Phase.HELD
+        return is_running, is_running and not is_held, run.start_time
+
+    return max(runs, key=rank, default=None)
+
+
+async def newest_run(client: Client, workflow_id: str) -> WorkflowExecutionDescription | None:
+    """The newest run of a workflow id; None if Temporal has none."""
+    try:
+        return await client.get_workflow_handle(workflow_id).describe()
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:
+            raise
+        return None
+
+
+def payload(request: Request) -> dict[str, Any]:
     """The request as JSON for the workflow, with only the fields that were set, so that the worker's defaults apply."""
     return request.model_dump(mode="json", exclude_unset=True)
 
 
-def summary(request: ReplacementRequest) -> str:
+def summary(request: Request) -> str:
     """The one-line summary of a request, for the Web UI's list of workflows."""
-    verb = "plan to replace" if request.dry_run else "replace"
+    what = f"replace {request.failed_replica or 'the failed etcd replica'}"
+    if isinstance(request, RecoveryRequest):
+        what = {
+            Action.RESTORE: "recover the etcd",
+            Action.UNDO: "undo the recovery",
+            Action.DELETE_OLD_DATA: "delete the old etcd data",
+        }[request.action]
     incident = f" ({request.incident})" if request.incident else ""
-    return f"{verb} {request.failed_replica or 'the failed etcd replica'} of {request.user_cluster}{incident}"
+    return f"{'plan to ' if request.dry_run else ''}{what} of {request.user_cluster}{incident}"
 
 
-def static_details(request: ReplacementRequest) -> str:
+def static_details(request: Request) -> str:
     """The fields of the request as Markdown, for the workflow's page in the Web UI."""
     lines = [f"**{summary(request)}**", ""]
     for name, value in payload(request).items():
@@ -137,20 +187,20 @@ def static_details(request: ReplacementRequest) -> str:
 
 async def start(
     client: Client,
-    request: ReplacementRequest,
+    request: Request,
     task_queue: str,
     *,
     wanted_id: str | None = None,
     memo: Mapping[str, Any] | None = None,
 ) -> Handle:
-    """Start a replacement or a plan.
+    """Start a replacement, a plan or a recovery.
 
-    Raises `ReplacementAlreadyRunning` if a replacement is running for this user cluster.
+    Raises `ReplacementAlreadyRunning` if a run with that workflow id is running.
     """
     wanted = wanted_id or workflow_id(request)
     try:
         started = await client.start_workflow(
-            WORKFLOW,
+            recovery.WORKFLOW_TYPE if isinstance(request, RecoveryRequest) else WORKFLOW,
             payload(request),
             id=wanted,
             task_queue=task_queue,
@@ -313,6 +363,10 @@ async def ending(run: Handle) -> Ending:
     try:
         result = await run.result()
     except WorkflowFailureError as error:
+        if isinstance(error.cause, CancelledError) and run.id.startswith(recovery.ID_PREFIX):
+            return Ending(
+                Outcome.CANCELLED, "cancelled before the switch; this run's changes are rolled back"
+            )
         return _failed(error.cause)
     return Ending(result.outcome, result.reason, result)
 

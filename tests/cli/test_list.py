@@ -80,4 +80,4 @@ async def test_completion_is_silent_if_temporal_is_unreachable() -> None:
 
 def test_filter_values_are_escaped() -> None:
     query = query_of(Filters(incident="\\' OR 1=1"))
-    assert query == "WorkflowType = 'ReplaceEtcdReplica' AND EtcdIncident = '\\\\\\' OR 1=1'"
+    assert query.partition(" AND ")[2] == "EtcdIncident = '\\\\\\' OR 1=1'"

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 from pathlib import Path
 
 from lab.binaries import control_plane_folder
-from tests.support.documents import ROOT, page
+from tests.support.documents import ROOT
 from tests.support.product import NAMESPACE, WITHIN, ProductHarness
 
 SCRIPT = ROOT / "deploy/restore/restore.sh"
@@ -16,10 +15,13 @@ IMAGE = "gcr.io/gke-on-prem-release/etcd-util:latest"
 
 
 async def saved_from(product: ProductHarness, survivor: str, directory: Path) -> Path:
-    """Save the data of the last member with the command from the guide."""
-    guide = page("restore").replace("USER_CLUSTER", NAMESPACE).replace("kube-etcd-2", survivor)
-    (words,) = re.findall(r"   (kubectl -n \S+ exec .*?) > last\.db", guide, re.DOTALL)
-    code, said = await typed(product, directory, "sh", "-c", f"{words} > last.db")
+    """Save the data of the last member with kubectl."""
+    save = (
+        "cd /etcd.local.config/certificates; etcdctl --endpoints=https://127.0.0.1:2379 --cacert=etcdCA.crt"
+        " --cert=etcd.crt --key=etcd.key snapshot save /tmp/last.db >&2 && cat /tmp/last.db && rm /tmp/last.db"
+    )
+    words = f"kubectl -n {NAMESPACE} exec {survivor} -c kube-etcd -- sh -c '{save}' > last.db"
+    code, said = await typed(product, directory, "sh", "-c", words)
     assert code == 0, said
     return directory / "last.db"
 

@@ -24,6 +24,7 @@ from tests.support.script import Script
 from workflows.deliver_audit import DeliverAudit
 from workflows.discover import DiscoverEtcd
 from workflows.doctor import DiagnoseWorker
+from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.restore_interrupted import RestoreInterruptedReplacement
 from workflows.survey_etcd import SurveyEtcd
@@ -92,6 +93,7 @@ async def running_script(client: Client, script: Script, **options: Any) -> Asyn
             task_queue=script.queue,
             workflows=[
                 ReplaceEtcdReplica,
+                RecoverEtcd,
                 RestoreInterruptedReplacement,
                 DeliverAudit,
                 DiagnoseWorker,

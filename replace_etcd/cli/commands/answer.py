@@ -16,10 +16,10 @@ from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.cli.render.text import new_console, print_text
-from replace_etcd.models import Input
+from replace_etcd.models import Input, recovery
 from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.answer_commands import user_cluster_of
+from replace_etcd.temporal.answer_commands import command, user_cluster_of
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -46,14 +46,23 @@ Reason = Annotated[str, typer.Option("--reason", help="Reason, for the audit.", 
 @options.with_temporal_options
 @async_command()
 async def approve(
-    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="Comment, for the audit.")] = ""
+    *,
+    name: Name,
+    by: By = None,
+    comment: Annotated[str, typer.Option(help="Comment, for the audit.")] = "",
+    confirm: Annotated[
+        Text, typer.Option(metavar="NAME", help="For a recovery: the name of etcd's StatefulSet.")
+    ] = None,
 ) -> int:
-    """Approve the plan of a replacement that waits for approval.
+    """Approve the plan of a replacement or a recovery.
 
     Everything is checked again first. If the cluster has changed since the
     plan was made, the replacement is refused.
+
+    A recovery may lose writes, so its approval needs --confirm.
     """
-    return await send_answer(name, "approve", {"approver": by or login_name(), "comment": comment})
+    fields = {"approver": by or login_name(), "comment": comment}
+    return await send_answer(name, "approve", fields if confirm is None else fields | {"confirm": confirm})
 
 
 @options.with_temporal_options
@@ -92,6 +101,7 @@ async def abort(*, name: Name, by: By = None, reason: Reason = "") -> int:
 
     Before the member is removed, every change is rolled back. After the removal,
     the replacement is completed first. A held replacement ends in a safe state.
+    A recovery is rolled back before the switch of the data, and completed after it.
     """
     return await send_answer(name, "abort", {"by": by or login_name(), "reason": reason})
 
@@ -120,17 +130,17 @@ async def confirm_node_down(
     to the volume at the same time.
     """
     fields = {"by": by or login_name(), "reason": reason, "out_of_service": out_of_service}
-    code = await send_answer(name, "confirm_node_down", fields)
-    if not out_of_service and not invocation.is_local():
-        new_console().print(SLOW_DETACH, markup=False)
-    return code
+    return await send_answer(name, "confirm_node_down", fields)
 
 
 async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> int:
     """Send the answer, and wait until a worker has accepted or rejected it."""
-    argument = requests.validated(ARGUMENTS[update], fields)
+    argument = requests.validated(
+        recovery.RecoveryApproval if "confirm" in fields else ARGUMENTS[update], fields
+    )
     async with connection.connect_without_worker() as (client, session):
-        described = await connection.describe(client, connection.workflow_id_of(name))
+        described = await connection.describe(client, name)
+        _check_fits(described, update, argument)
         user_cluster = user_cluster_of(described.id)
         if (
             session
@@ -142,7 +152,31 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         await _send(client, described, update, argument)
     accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"
     print_text(new_console(), accepted)
+    is_slow = isinstance(argument, NodeDown) and not argument.out_of_service
+    if is_slow and described.workflow_type != recovery.WORKFLOW_TYPE and not invocation.is_local():
+        new_console().print(SLOW_DETACH, markup=False)
     return Exit.OK
+
+
+def _check_fits(described: WorkflowExecutionDescription, update: str, argument: Input) -> None:
+    """Refuse an answer that was meant for the other kind of run: a user cluster names both kinds."""
+    is_recovery, has_name = (
+        described.workflow_type == recovery.WORKFLOW_TYPE,
+        isinstance(argument, recovery.RecoveryApproval),
+    )
+    if has_name and not is_recovery:
+        raise CliError(
+            f"--confirm approves a recovery, and {described.id} is a replacement; nothing was sent"
+        )
+    if not is_recovery or described.status is not WorkflowExecutionStatus.RUNNING:
+        return
+    if update == "approve" and not has_name:
+        raise CliError(
+            "a recovery may lose writes; approve it with the NAME of etcd's StatefulSet:\n"
+            f"  {command('approve', described.id)}"
+        )
+    if isinstance(argument, NodeDown) and argument.out_of_service:
+        raise CliError("a recovery moves no volume and taints no node; leave out --out-of-service")
 
 
 async def _send(

@@ -19,6 +19,7 @@ from replace_etcd.cli.exits import Exit, async_command
 from replace_etcd.cli.options import Text
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.replacements import print_list
+from replace_etcd.models import recovery
 from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal import search_attributes as attributes
@@ -66,7 +67,7 @@ async def list_replacements(
     limit: Annotated[int, typer.Option(min=1, help="Maximum number to list, the newest first.")] = 50,
     as_json: options.AsJson = False,
 ) -> int:
-    """List running and ended replacements, for as long as Temporal keeps them."""
+    """List running and ended replacements and recoveries, for as long as Temporal keeps them."""
     filters = Filters(
         user_cluster=user_cluster,
         replica=replica,
@@ -112,7 +113,7 @@ def query_of(filters: Filters) -> str:
         (attributes.REQUESTED_BY, filters.requested_by),
         (attributes.OUTCOME, None if filters.outcome == INTERRUPTED else filters.outcome),
     ]
-    terms = [f"WorkflowType = '{replacements.WORKFLOW}'"]
+    terms = [replacements.OF_WORKFLOWS]
     terms += [f"{key.name} = {_literal(value)}" for key, value in keys if value is not None]
     if filters.outcome == INTERRUPTED:  # a terminated run could not set its search attribute
         terms.append("ExecutionStatus IN ('Terminated', 'TimedOut')")
@@ -123,7 +124,11 @@ def query_of(filters: Filters) -> str:
     if filters.task_queue is not None:
         terms.append(f"TaskQueue = {_literal(filters.task_queue)}")
     if not filters.plans:
-        terms.append(f"WorkflowId STARTS_WITH '{REPLACEMENT_PREFIX}'")
+        outcome = attributes.OUTCOME.name  # only by its outcome can the dry run of a recovery be recognised
+        recoveries = (
+            f"WorkflowType = '{recovery.WORKFLOW_TYPE}' AND ({outcome} IS NULL OR {outcome} != 'planned')"
+        )
+        terms.append(f"(WorkflowId STARTS_WITH '{REPLACEMENT_PREFIX}' OR ({recoveries}))")
     return " AND ".join(terms)
 
 

@@ -11,6 +11,7 @@ import secrets
 import shlex
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import rich.text
@@ -42,6 +43,7 @@ from replace_etcd.models.failed_replicas import (
     FailedReplicasRequest,
     FailedReplicasResult,
 )
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import replacements
@@ -53,9 +55,9 @@ if TYPE_CHECKING:
     from replace_etcd.local.session import Session
 
 Run = WorkflowHandle[Any, Any]
-Request = ReplacementRequest | FailedReplicasRequest
+Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
 ONLY_FOR_START = ("reason", "at_once", "require_approval", "dry_run", "yes", "watch")
-ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval"}
+ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval", "take_over"}
 ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
 FLEET_INTERRUPTED = "stopped watching; replacements that have started continue"
 
@@ -131,7 +133,7 @@ Input = Annotated[
 
 
 @dataclass(frozen=True)
-class _Show:
+class Show:
     """What the command prints."""
 
     watch: bool
@@ -205,7 +207,7 @@ def start(
         "delete_emptydir_data": False if keep_emptydir_data else None,
         "dry_run": dry_run or None,
     }
-    show = _Show(watch=watch, as_json=as_json, verbose=verbose)
+    show = Show(watch=watch, as_json=as_json, verbose=verbose)
     is_fleet = all_failed or _names_only_a_node(node, user_cluster, input_text)
     if dry_run:
         on_interrupt = "stopped waiting; a plan changes nothing"
@@ -238,23 +240,21 @@ def _names_only_a_node(node: Text, user_cluster: Text, input_text: Text) -> bool
     return bool(node) and user_cluster is None and input_text is None
 
 
-async def _start(input_text: Text, fields: dict[str, Any], show: _Show, *, is_fleet: bool, yes: bool) -> int:
+async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fleet: bool, yes: bool) -> int:
     """Start the workflow; return the exit code of its outcome if the command waits for that."""
     request = (requests.fleet_request_of if is_fleet else requests.request_of)(input_text, fields)
     if fields["dry_run"] or (request.dry_run and (is_fleet or invocation.is_local())):
-        return await _plan(request, show)
+        return await wait_for_plan(request, show)
     if invocation.is_local():
-        return await _start_locally(request, show, yes=yes)
-    task_queue = connection.task_queue()
+        return await start_locally(request, show, yes=yes)
     async with connection.connect() as client:
-        run = await _start_workflow(client, request, task_queue)
-        await retry_during_outage(run, lambda: connection.warn_without_worker(client, task_queue))
+        run = await start_on_shared_worker(client, request)
         if show.watch:
             narrator = Narrator(show.console)
-            narrator.say(_started(run))
+            narrator.say(started(run))
             with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
                 ending = await follow(run, view)
-            return await _report(run, request, ending, show)
+            return await report(run, request, ending, show)
     if is_fleet:
         print_fleet_started(run.id, as_json=show.as_json)
     else:
@@ -262,7 +262,15 @@ async def _start(input_text: Text, fields: dict[str, Any], show: _Show, *, is_fl
     return Exit.OK
 
 
-async def _plan(request: Request, show: _Show) -> int:
+async def start_on_shared_worker(client: Client, request: Request) -> Run:
+    """Start the workflow, and warn if no worker polls its task queue."""
+    task_queue = connection.task_queue()
+    run = await _start_workflow(client, request, task_queue)
+    await retry_during_outage(run, lambda: connection.warn_without_worker(client, task_queue))
+    return run
+
+
+async def wait_for_plan(request: Request, show: Show) -> int:
     """Wait for the end of a dry run, print its plan, and return the exit code."""
     task_queue = connection.task_queue()
     async with connection.connect() as client:
@@ -270,27 +278,30 @@ async def _plan(request: Request, show: _Show) -> int:
         run = await _start_workflow(client, request, task_queue)
         async with connection.deleted_unless_taken(client, run, task_queue):
             ending = await retry_during_outage(run, lambda: replacements.ending(run))
-        return await _report(run, request, ending, show)
+        return await report(run, request, ending, show)
 
 
-async def _start_locally(request: Request, show: _Show, *, yes: bool) -> int:
+async def start_locally(request: Request, show: Show, *, yes: bool = False, confirm: Text = None) -> int:
     """Continue the suspended run of this request, or start one that waits for approval, and attend it."""
     if isinstance(request, ReplacementRequest):
         request = request.model_copy(update={"require_approval": True})
-    narrator = Narrator(show.console)
+    narrator, is_recovery = Narrator(show.console), isinstance(request, RecoveryRequest)
     async with connection.connect_without_worker(needs_worker=True) as (client, session):
         assert session is not None  # noqa: S101 - local mode has one
         while True:
             described = await _continue_or_start(session, request, narrator)
             by = request.requested_by or session.owner
-            attendant = attend.Attendant(session, described, narrator, by=by, yes=yes, verbose=show.verbose)
+            attendant = attend.Attendant(
+                session, described, narrator, by=by, yes=yes, confirm=confirm, verbose=show.verbose
+            )
             ending = await attendant.attend()
             is_undone = ending.outcome in (Outcome.ROLLED_BACK, Outcome.REFUSED)
             if not (is_undone and ending.result and attendant.was_cut_short(ending.result.steps)):
                 break
             narrator.say("a step's time limit passed while the run was suspended; beginning again")
             await session.stop_worker()
-        if removed := await session.remove_old_snapshots():
+        # An old snapshot may be the source of the next attempt to recover.
+        if not is_recovery and (removed := await session.remove_old_snapshots()):
             narrator.say(f"removed {len(removed)} old files from {session.state.snapshots}")
         is_fleet = described.workflow_type == WORKFLOW_TYPE
         run = (
@@ -298,15 +309,21 @@ async def _start_locally(request: Request, show: _Show, *, yes: bool) -> int:
             if is_fleet
             else replacements.handle(client, described.id, described.run_id)
         )
-        code = await _report(run, request, ending, show)
-    if attendant.lacked_terminal:
-        again = f"{invocation.program()} {shlex.join([*invocation.words(), '--yes'])}"
-        new_console(stderr=True).print(rich.text.Text(f"to approve without a terminal:\n  {again}"))
+        code = await report(run, request, ending, show)
+    if attendant.approver.lacked_terminal:
+        option, hint = (
+            (["--confirm", "NAME"], ", with the StatefulSet's NAME") if is_recovery else (["--yes"], "")
+        )
+        again = f"{invocation.program()} {shlex.join([*invocation.words(), *option])}"
+        new_console(stderr=True).print(rich.text.Text(f"to approve without a terminal{hint}:\n  {again}"))
     return code
 
 
 async def _continue_or_start(session: Session, request: Request, narrator: Narrator) -> attend.Run:
     client = session.client
+    if isinstance(request, RecoveryRequest) and request.from_snapshot:
+        link = session.link_snapshot(_workflow_id(request), Path(request.from_snapshot))
+        request = request.model_copy(update={"from_snapshot": link})
     found = await attend.open_run(client, _workflow_id(request))
     if found is None:
         task_queue = await session.new_queue()
@@ -315,7 +332,7 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
         except (CliError, replacements.ReplacementAlreadyRunning):  # another command was faster
             session.state.forget_queue(task_queue)
             raise
-        narrator.say(_started(run))
+        narrator.say(started(run))
         return await run.describe()
     name = user_cluster_of(found.id)
     if not await session.lock_queue(found.task_queue):
@@ -349,7 +366,7 @@ async def _differences(client: Client, run: attend.Run, request: Request) -> lis
     return [name for name, value in wanted.items() if value != has.get(name)]
 
 
-async def _report(run: Run, request: Request, ending: replacements.Ending, show: _Show) -> int:
+async def report(run: Run, request: Request, ending: replacements.Ending, show: Show) -> int:
     """Print how the run has ended, and return the exit code."""
     is_fleet = run.id.startswith(ID_PREFIX)
     fleet = await _fleet_result(run) if is_fleet else None
@@ -366,18 +383,23 @@ async def _report(run: Run, request: Request, ending: replacements.Ending, show:
     print_ending(console, ending, verbose=show.verbose)
     if ending.outcome is Outcome.PLANNED:
         made = ending.result.plan if ending.result else None
-        print_next_start(console, made.checks if made else ())
+        print_next_start(
+            console,
+            made.checks if made else (),
+            "recover" if isinstance(request, RecoveryRequest) else "start",
+        )
     return report_ending(ending)
 
 
-def _started(run: Run) -> str:
+def started(run: Run) -> str:
+    """The first line of a run's progress."""
     return f"started {run.id} (run {run.run_id})" if run.run_id else f"started {run.id}"
 
 
 def _workflow_id(request: Request) -> str:
     """A fixed id for each user cluster, node and `--all-failed`, so that none runs twice; a plan's id is unique."""
     admin_cluster = connection.settings().admin_cluster
-    if isinstance(request, ReplacementRequest):
+    if not isinstance(request, FailedReplicasRequest):
         return replacements.workflow_id(request, admin_cluster)
     prefix = prefix_of(ID_PREFIX, admin_cluster)
     if request.dry_run:
@@ -387,7 +409,7 @@ def _workflow_id(request: Request) -> str:
 
 async def _start_workflow(client: Client, request: Request, task_queue: str) -> Run:
     wanted = _workflow_id(request)
-    if isinstance(request, ReplacementRequest):
+    if not isinstance(request, FailedReplicasRequest):
         return await replacements.start(client, request, task_queue, wanted_id=wanted)
     try:
         await client.start_workflow(

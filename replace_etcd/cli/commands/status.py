@@ -22,15 +22,15 @@ Name = Annotated[str, options.run_name(completion.user_clusters)]
 @options.with_temporal_options
 @async_command(on_interrupt="stopped watching; the replacement continues")
 async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
-    """Follow a replacement until it ends, showing each step and any decision that it waits for.
+    """Follow a replacement or a recovery until it ends, showing each step and any decision that it waits for.
 
-    The exit code is that of the outcome: 0 replaced or planned, 2 bad input,
+    The exit code is that of the outcome: 0 replaced, recovered or planned, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
     Ctrl-C (130) stops watching; the replacement continues.
     With --json the result is printed at the end.
     """
     async with connection.connect_without_worker() as (client, session):
-        described = await connection.describe(client, connection.workflow_id_of(name))
+        described = await connection.describe(client, name)
         run = replacements.handle(client, described.id, described.run_id)
         if session and attend.is_suspended(session, described):
             raise CliError(_suspension(described), Exit.INCOMPLETE)
@@ -43,9 +43,9 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
 @options.with_temporal_options
 @async_command()
 async def status(*, name: Name, as_json: options.AsJson = False) -> int:
-    """Show the current state of a replacement, or its outcome if it has ended; exit code 0 in both cases."""
+    """Show the state of a replacement or a recovery, or its outcome if it has ended; exit code 0 in both cases."""
     async with connection.connect_without_worker() as (client, session):
-        described = await connection.describe(client, connection.workflow_id_of(name))
+        described = await connection.describe(client, name)
         run = replacements.handle(client, described.id, described.run_id)
         if session and attend.is_suspended(session, described):
             _print_suspended(described, as_json=as_json)

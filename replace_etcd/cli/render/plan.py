@@ -40,7 +40,7 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
         print_prose(console, plan.refusals[0].evidence, "bold")
     print_diagnosis(console, plan.diagnosis)
     if verbose:
-        _print_details(console, checks, plan.actions, plan.drained)
+        _print_details(console, checks, [] if plan.recovery else plan.actions, plan.drained)
     print_changes(console, changes_of(plan))
     print_findings(console, checks, offers_more=not verbose)
     for check in plan.refusals if is_needless else []:
@@ -55,7 +55,8 @@ def print_plan_to_approve(console: Console, progress: Progress, *, verbose: bool
     console.print()
     print_diagnosis(console, progress.diagnosis)
     if verbose:
-        _print_details(console, progress.verdicts, progress.actions, progress.drained)
+        steps = [] if progress.actions == overview.changes else progress.actions  # as in a recovery
+        _print_details(console, progress.verdicts, steps, progress.drained)
     elif not overview.changes:  # the worker is of a release without the overview
         _print_details(console, [], progress.actions, [pod for pod in progress.drained if pod.evict])
     print_changes(console, overview.changes)
@@ -119,9 +120,9 @@ def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> N
     print_text(console, f"for the details of a replica: replace-etcd plan --user-cluster {worst}{option}")
 
 
-def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
-    """Print the `start` command for the plan just shown, and also with `--drain replica` if a check recommends it."""
-    words = _words_of_start(invocation.words())
+def print_next_start(console: Console, checks: Sequence[Check] = (), command: str = "start") -> None:
+    """Print the command for the plan just shown, and also with `--drain replica` if a check recommends it."""
+    words = [command, *_options_of_plan(invocation.words())]
     commands = {"carry it out with:": words}
     if any(REPLICA_RECOMMENDED in check.evidence for check in checks):
         commands["or, so that no other pod is moved:"] = [*_without_drain(words), "--drain", "replica"]
@@ -131,12 +132,12 @@ def print_next_start(console: Console, checks: Sequence[Check] = ()) -> None:
         console.print(Text(f"  {invocation.program()} {shlex.join(arguments)}", "bold"), soft_wrap=True)
 
 
-def _words_of_start(typed: list[str]) -> list[str]:
-    """Turn the arguments of `plan` or `start --dry-run` into those of `start`, which accepts all options of `plan`."""
+def _options_of_plan(typed: list[str]) -> list[str]:
+    """The typed arguments without the command and `--dry-run`; `start` accepts all options of `plan`."""
     at = 0
     while at < len(typed) and typed[at].startswith("-"):
         at += 1 if "=" in typed[at] or typed[at] in FLAGS_BEFORE_COMMAND else 2
-    return ["start", *(word for word in [*typed[:at], *typed[at + 1 :]] if word != "--dry-run")]
+    return [word for word in [*typed[:at], *typed[at + 1 :]] if word != "--dry-run"]
 
 
 def _without_drain(words: list[str]) -> list[str]:

@@ -33,8 +33,9 @@ from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failed_replicas import ID_PREFIX
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.recovered import news_of_step
+from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.temporal.answer_commands import ANSWERS, command
+from replace_etcd.temporal.answer_commands import answers_of, command
 from replace_etcd.temporal.replacements import AttemptStatus
 
 LONG_STEP_SECONDS = 5.0
@@ -57,6 +58,10 @@ WIDE_TERMINAL = 110
 """From this width on, a terminal shows the steps in columns, with their durations."""
 ReplicaProgress = tuple[Progress, AttemptStatus | None]
 PHASES = (Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING, *PAST_THE_REMOVAL)
+RECOVERY_PHASES = (
+    *(Phase.PREFLIGHT, Phase.EXAMINING, Phase.PREPARING, Phase.STOPPING),
+    *(Phase.SWITCHING, Phase.STARTING, Phase.VERIFYING, Phase.RESTORING),
+)
 
 
 class Narrator:
@@ -221,8 +226,10 @@ class ProgressView:
         if progress is None:
             return Text("")
         if not self._workflow_id.startswith(ID_PREFIX):
+            phases = RECOVERY_PHASES if self._workflow_id.startswith(RECOVERY_PREFIX) else PHASES
             return Group(
-                self._spinning(self._activity_line(progress, self._attempt)), _one_row(phase_line(progress))
+                self._spinning(self._activity_line(progress, self._attempt)),
+                _one_row(phase_line(progress, phases)),
             )
         running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
         is_planning = progress.phase is Phase.PREFLIGHT
@@ -309,19 +316,20 @@ def print_question(console: Console, workflow_id: str, progress: Progress, *, ab
         return
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
     print_labelled(console, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"), progress.reason)
-    for choice in (each for each in progress.choices if each in ANSWERS):
-        print_prose(console, f"{ANSWERS[choice].meaning}:")
+    answers = answers_of(workflow_id)
+    for choice in (each for each in progress.choices if each in answers):
+        print_prose(console, f"{answers[choice].meaning}:")
         print_line(console, f"  {command(choice, workflow_id)}", "bold")
 
 
-def phase_line(progress: Progress) -> Text:
+def phase_line(progress: Progress, phases: tuple[Phase, ...] = PHASES) -> Text:
     """A line with all phases: finished phases green, the current phase bold, a red bar at the point of no return."""
     line = Text("  ")
-    if progress.phase not in PHASES:
+    if progress.phase not in phases:
         return line.append(progress.phase.value.replace("_", " "), style="bold yellow")
-    present = PHASES.index(progress.phase)
-    for number, phase in enumerate(PHASES):
-        line.append("▌" if phase is Phase.REMOVING else " " if number else "", style="red")
+    present = phases.index(progress.phase)
+    for number, phase in enumerate(phases):
+        line.append("▌" if phase in (Phase.REMOVING, Phase.SWITCHING) else " " if number else "", style="red")
         line.append(
             phase.value, style="green" if number < present else "bold" if number == present else "dim"
         )

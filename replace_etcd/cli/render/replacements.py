@@ -23,7 +23,8 @@ from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
-from replace_etcd.models.result import Outcome, Progress, Step, one_line
+from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
+from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step, one_line
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.details import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending, Handle
@@ -112,6 +113,8 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         reason = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ")  # shown above
     if result and (news := news_of_result(result)):
         print_text(console, news, "bold green")
+    elif result and result.outcome is Outcome.RECOVERED:
+        print_prose(console, reason or _recovered(result), label=Text("recovered: ", "bold green"))
     else:
         colour = "green" if ending.outcome in (Outcome.REPLACED, Outcome.PLANNED) else "red"
         # The changes that are left follow below, each with its commands.
@@ -123,12 +126,20 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         replaced = f"member {result.old_member_id} was replaced by {result.new_member_id}"
         print_line(console, f"{result.replica}: {replaced}")
     if result.snapshot:
-        print_line(
-            console,
-            f"the snapshot from before the removal is {result.snapshot.path} on {result.snapshot.host}",
-        )
+        which = "of the source" if result.plan and result.plan.recovery else "from before the removal"
+        print_line(console, f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}")
     for left in result.left:
         print_text(console, f"left on purpose: {left}")
+
+
+def _recovered(result: ReplacementResult) -> str:
+    target = result.plan.recovery if result.plan else None
+    if target is None or target.source is None:
+        return ""
+    return (
+        f"{target.user_cluster}/{target.stateful_set} has a quorum again, with the data of {target.source.name}"
+        f" at revision {target.source.revision}"
+    )
 
 
 def print_started(run: Handle, *, as_json: bool) -> None:
@@ -138,6 +149,8 @@ def print_started(run: Handle, *, as_json: bool) -> None:
         return
     console = new_console()
     console.print(f"started {run.id} (run {run.run_id})", markup=False)
+    if run.id.startswith(RECOVERY_PREFIX):
+        print_line(console, "it waits for approval once its plan is made")
     print_text(console, f"follow it with: replace-etcd watch {user_cluster_of(run.id)}")
 
 

@@ -19,7 +19,7 @@ from replace_etcd.models.request import Choice, DrainMode, JoinAs, PdbMode
 from replace_etcd.models.result import Outcome
 
 COMMANDS = (
-    *("plan", "start", "take-over", "approve", "decline", "resolve", "abort", "confirm-node-down"),
+    *("plan", "start", "recover", "take-over", "approve", "decline", "resolve", "abort", "confirm-node-down"),
     *("watch", "status", "list", "doctor", "discover", "survey"),
 )
 

@@ -10,7 +10,6 @@ from typer.testing import CliRunner
 
 from replace_etcd.cli import app, requests
 from replace_etcd.cli.exits import CliError
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 
 
@@ -21,14 +20,14 @@ def test_only_given_fields_are_sent() -> None:
 
 def sent_by(monkeypatch: pytest.MonkeyPatch, *words: str) -> dict[str, object]:
     """The payload that a command would send; the command is stopped before it connects to Temporal."""
-    payloads = []
+    payloads, build = [], requests.request_of
 
-    def capture(request: ReplacementRequest, _admin_cluster: str) -> None:
-        payloads.append(replacements.payload(request))
+    def capture(input_text: str | None, options: dict[str, object]) -> None:
+        payloads.append(replacements.payload(build(input_text, options)))
         raise CliError("captured")
 
     monkeypatch.setenv("LOGNAME", "ann")
-    monkeypatch.setattr(replacements, "workflow_id", capture)
+    monkeypatch.setattr(requests, "request_of", capture)
     CliRunner().invoke(app, words)
     (payload,) = payloads
     return payload

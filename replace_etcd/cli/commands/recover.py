@@ -1,0 +1,169 @@
+"""`replace-etcd recover`: restore an etcd cluster that has lost its quorum, or undo that, or delete the old data."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from replace_etcd.cli import attend, connection, invocation, options, questions, requests, terminal
+from replace_etcd.cli.commands import start
+from replace_etcd.cli.exits import CliError, Exit, run_command
+from replace_etcd.cli.follow import follow
+from replace_etcd.cli.options import Text, login_name
+from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.render.replacements import print_started
+from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
+from replace_etcd.models.result import Progress
+
+UserCluster = Annotated[str, typer.Option(metavar="NAMESPACE", help="Namespace of the etcd pods.")]
+StatefulSet = Annotated[
+    Text,
+    typer.Option(
+        metavar="NAME", help="StatefulSet that runs etcd.", show_default="the only etcd StatefulSet"
+    ),
+]
+Source = Annotated[
+    Text, typer.Option(metavar="POD", help="Restore this member's data.", show_default="the newest data")
+]
+FromSnapshot = Annotated[
+    Text,
+    typer.Option(
+        metavar="FILE",
+        help="Restore this snapshot. A shared worker reads it only in its snapshot directory.",
+    ),
+]
+Undo = Annotated[bool, typer.Option("--undo", help="Return to the data from before the last recovery.")]
+DeleteOldData = Annotated[
+    bool, typer.Option("--delete-old-data", help="Delete the data that recoveries have kept on the volumes.")
+]
+DryRun = Annotated[
+    bool,
+    typer.Option(
+        "--dry-run", help="Only show the plan. This starts Pods to read the volumes, and deletes them."
+    ),
+]
+TakeOver = Annotated[
+    Text, typer.Option(metavar="WHY", help="Continue a recovery whose Temporal is gone; say how you know.")
+]
+Confirm = Annotated[
+    Text,
+    typer.Option(
+        metavar="NAME", help="Approve the plan unseen, with the name of etcd's StatefulSet. Implies --watch."
+    ),
+]
+Watch = Annotated[
+    bool,
+    typer.Option("--watch", help="Follow the recovery until it ends, and exit with the code of its outcome."),
+]
+
+
+@options.with_temporal_options
+def recover(
+    *,
+    user_cluster: UserCluster,
+    stateful_set: StatefulSet = None,
+    source: Source = None,
+    from_snapshot: FromSnapshot = None,
+    undo: Undo = False,
+    delete_old_data: DeleteOldData = False,
+    dry_run: DryRun = False,
+    take_over: TakeOver = None,
+    client_secret: start.ClientSecret = None,
+    incident: start.Incident = None,
+    requested_by: options.RequestedBy = None,
+    reason: Annotated[Text, typer.Option(help="Reason for the recovery, for the audit.")] = None,
+    confirm: Confirm = None,
+    watch: Watch = False,
+    verbose: start.Verbose = False,
+    as_json: options.AsJson = False,
+) -> None:
+    """Recover an etcd cluster that has lost its quorum.
+
+    Restores the newest data of any member, or a snapshot, on every volume. The
+    last writes may be lost, so the plan is approved by typing the name of etcd's
+    StatefulSet. The old data stays on each volume.
+
+    In local mode, the command shows the plan, asks, and follows the recovery.
+    If it is interrupted, the same command continues the recovery.
+
+    Exit codes with --watch, or in local mode: 0 recovered, 2 bad input,
+    3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
+    """
+    fields = {
+        "user_cluster": user_cluster,
+        "stateful_set": stateful_set,
+        "source": source,
+        "from_snapshot": from_snapshot,
+        "dry_run": dry_run or None,
+        "take_over": take_over,
+        "client_secret": client_secret,
+        "incident": incident,
+        "requested_by": requested_by or login_name(),
+        "reason": reason,
+    }
+    actions = [Action.UNDO] * undo + [Action.DELETE_OLD_DATA] * delete_old_data
+    show = start.Show(watch=watch or confirm is not None, as_json=as_json, verbose=verbose)
+    on_interrupt = (
+        "interrupted; the same command continues a recovery that has started"
+        if invocation.is_local()
+        else "stopped watching; a recovery that has started continues"
+    )
+    run_command(_recover(fields, actions, show, confirm), on_interrupt=on_interrupt)
+
+
+async def _recover(fields: dict[str, Any], actions: list[Action], show: start.Show, confirm: Text) -> int:
+    request = _request_of(fields, actions, confirm)
+    if invocation.is_local():
+        return await start.start_locally(request, show, confirm=confirm)
+    if request.dry_run:
+        return await start.wait_for_plan(request, show)
+    async with connection.connect() as client:
+        run = await start.start_on_shared_worker(client, request)
+        if not show.watch:
+            print_started(run, as_json=show.as_json)
+            return Exit.OK
+        by, narrator = request.requested_by or "the command line", Narrator(show.console)
+        approver = attend.Approver(client, by=by, confirm=confirm)
+
+        async def approve(progress: Progress, view: ProgressView) -> None:
+            if progress.waiting_for == questions.APPROVAL:
+                await approver.answer(await run.describe(), progress, view)
+
+        narrator.say(start.started(run))
+        is_asked_here = confirm is not None or terminal.is_present()
+        with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
+            ending = await follow(run, view, approve if is_asked_here else None, only_approval=True)
+        return await start.report(run, request, ending, show)
+
+
+def _request_of(fields: dict[str, Any], actions: list[Action], confirm: Text) -> RecoveryRequest:
+    """The request has only the options that were given, so that the bare command continues any suspended run."""
+    sources = [name for name in ("source", "from_snapshot") if fields[name] is not None]
+    if len(chosen := [*sources, *actions]) > 1:
+        flags = " and ".join(f"--{name.replace('_', '-')}" for name in chosen)
+        raise CliError(f"{flags} exclude each other")
+    given = {name: value for name, value in fields.items() if value is not None}
+    if actions:
+        given["action"] = actions[0]
+    if confirm is not None:  # it must not approve the plan of a suspended run that has other options
+        given = {"action": Action.RESTORE, "source": None, "from_snapshot": None, "dry_run": False} | given
+        requests.validated(RecoveryApproval, {"approver": "-", "confirm": confirm})
+    if "from_snapshot" in sources and invocation.is_local():
+        given["from_snapshot"] = str(_readable(fields["from_snapshot"]))
+    return requests.validated(RecoveryRequest, given)
+
+
+def _readable(name: str) -> Path:
+    path = Path(os.path.realpath(os.path.expanduser(name)))
+    try:
+        if path.exists() and not path.is_file():
+            raise CliError(f"--from-snapshot: {name} is not a regular file")
+        with path.open("rb") as file:
+            if not file.read(1):
+                raise CliError(f"--from-snapshot: {name} is empty")
+    except OSError as error:
+        raise CliError(f"--from-snapshot: cannot read {name}: {error.strerror}") from None
+    return path

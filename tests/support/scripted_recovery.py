@@ -1,0 +1,81 @@
+"""The scripted results of a recovery's steps: two members have lost their data, and `kube-etcd-2` is the source."""
+
+import asyncio
+
+from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.plan import Check, Resume, Verdict
+from replace_etcd.models.recovery import (
+    Action,
+    Candidate,
+    Client,
+    LostNode,
+    Reading,
+    RecoveryMember,
+    RecoveryTarget,
+)
+from replace_etcd.models.recovery_steps import TargetUpdated, Verified
+from replace_etcd.models.result import Snapshot
+from replace_etcd.models.steps import LeftInPlace, PreflightResult
+from replace_etcd.temporal import replacements
+from tests.support.script import PLAN, VOTERS
+
+PODS = [f"kube-etcd-{n}" for n in range(3)]
+SOURCE = Candidate(
+    name=PODS[2], reading=Reading.COPY, revision=512, raft_index=530, verdict="the newest data"
+)
+DAMAGED = [Candidate(name=pod, verdict="its write-ahead log is damaged") for pod in PODS[:2]]
+LOST_WRITES = Check(name="lost writes", verdict=Verdict.WARN, evidence="the last writes may be missing")
+SNAPSHOT = Snapshot(host="worker-1", path="/snapshots/recovery.db", size=1, sha256="0", revision=512)
+DELETE = "replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd --delete-old-data"
+
+
+def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=None):
+    """Add a recovery's results to a script. `resume` is the phase that an unfinished run has reached."""
+    members = [
+        RecoveryMember(
+            pod=pod, name=pod, peer_url=f"https://{pod}:2380", volume=Claim(name=f"data-{pod}"), data_path="."
+        )
+        for pod in PODS
+    ]
+    if lost_node:
+        members[0] = members[0].model_copy(
+            update={"needs_volume": True, "lost_node": LostNode(name="node-1")}
+        )
+    planned = RecoveryTarget(
+        user_cluster="user-cluster-1",
+        stateful_set="kube-etcd",
+        stateful_set_uid="uid-sts",
+        container="kube-etcd",
+        certificates_secret="",
+        action=action,
+        members=members,
+        clients=[Client(kind="StatefulSet", namespace="user-cluster-1", name="kube-apiserver", replicas=3)],
+        token="token",
+    )
+    examined = planned.model_copy(
+        update={"candidates": [*DAMAGED, SOURCE], "source": SOURCE, "revision_bump": 10**9}
+    )
+    kept = examined.model_copy(update={"snapshot_path": SNAPSHOT.path})
+    plan = {"target": None, "actions": [], "recovery": planned}
+    if resume:
+        plan |= {"recovery": kept, "resume": Resume(step=resume, why="", previous_run_ids=["earlier"])}
+    script.answers |= {
+        "plan_recovery": PreflightResult(plan=PLAN.model_copy(update=plan)),
+        "examine_data": TargetUpdated(target=examined, checks=[LOST_WRITES]),
+        "find_kept_data": TargetUpdated(target=planned),
+        "keep_source_snapshot": TargetUpdated(target=kept, snapshot=SNAPSHOT),
+        "restore_beside_old_data": TargetUpdated(target=kept),
+        "switch_data": LeftInPlace(left=[f"the former data is on each volume; delete it with: {DELETE}"]),
+        "verify_recovery": Verified(members=VOTERS),
+    }
+
+
+async def asked(run, waiting_for):
+    """Wait until the run asks this question, and return its progress."""
+    async with asyncio.timeout(60):
+        while True:
+            seen = await replacements.progress(run)
+            assert seen is None or seen.outcome is None, seen.reason
+            if seen and seen.waiting_for == waiting_for:
+                return seen
+            await asyncio.sleep(0.02)
