@@ -18,6 +18,7 @@ from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Input, Message
+from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Resolution, SignedReason, Who
 from replace_etcd.temporal import replacements, search_attributes
 
@@ -28,6 +29,9 @@ class ApprovalBody(Input):
     """The body of approve and decline."""
 
     comment: FreeText = ""
+    confirm: FreeText | None = Field(
+        default=None, description="to approve a recovery: the name of etcd's StatefulSet"
+    )
     approver: Who | None = Field(default=None, description=IGNORED)
 
 
@@ -66,8 +70,15 @@ async def decide(
     """Approve or decline; whoever requested a replacement cannot approve it."""
     found = await lookup.find(services, name)
     argument = Approval(approver=caller.name, comment=verdict.comment)
+    if update == "approve" and found.is_recovery:
+        argument = RecoveryApproval(**argument.model_dump(), confirm=verdict.confirm or "")
+    elif update == "approve" and verdict.confirm is not None:
+        raise Problem(
+            422, "invalid-input", f"confirm approves a recovery, and {found.workflow_id} is a replacement"
+        )
     if update == "approve" and _requested_by(found) == caller.name:
-        why = f"{caller.name} requested this replacement, so somebody else has to approve it"
+        what = "recovery" if found.is_recovery else "replacement"
+        why = f"{caller.name} requested this {what}, so somebody else has to approve it"
         await _record_rejected(services, found, update, argument, why)
         raise Problem(403, "four-eyes", why)
     return await _send(services, found, caller, update, argument)

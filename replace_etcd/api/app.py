@@ -15,6 +15,7 @@ from replace_etcd.api import (
     etcd_cluster_routes,
     pages,
     probes,
+    recovery_routes,
     replacement_routes,
     webhook_routes,
 )
@@ -41,7 +42,15 @@ def build(services: Services) -> FastAPI:
         redirect_slashes=False,
     )
     app.state.services = services
-    for routes in (replacement_routes, etcd_cluster_routes, webhook_routes, codec_routes, probes, pages):
+    for routes in (
+        replacement_routes,
+        recovery_routes,
+        etcd_cluster_routes,
+        webhook_routes,
+        codec_routes,
+        probes,
+        pages,
+    ):
         app.include_router(routes.router)
     app.include_router(etcd_cluster_routes.page_router)
     _handle_errors(app)

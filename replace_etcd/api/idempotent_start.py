@@ -24,7 +24,7 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, KeyConflict, KeyEntry
 from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 
@@ -66,7 +66,7 @@ class AlreadyRunningProblem(Problem):
 
 
 def key_of(
-    request: ReplacementRequest, caller: Caller, given: str | None, admin_cluster: str = ""
+    request: replacements.Request, caller: Caller, given: str | None, admin_cluster: str = ""
 ) -> Key | None:
     """The idempotency key of a request.
 
@@ -79,22 +79,24 @@ def key_of(
     if request.incident is None:
         return None
     kind = "plan" if request.dry_run else "replacement"
+    if isinstance(request, RecoveryRequest):
+        kind = f"{request.action.value}{'-plan' if request.dry_run else ''}"
     incident = hashlib.sha256(request.incident.encode()).hexdigest()
     return Key(f"{prefix}incident/{request.user_cluster}/{kind}/{incident}", "incident", digest)
 
 
-def _digest(request: ReplacementRequest) -> str:
+def _digest(request: replacements.Request) -> str:
     """A hash of the request without `requested_by`, because a colleague may repeat the request."""
     fields = {name: value for name, value in replacements.payload(request).items() if name != "requested_by"}
     return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()
 
 
 async def start(
-    services: Services, request: ReplacementRequest, caller: Caller, key: Key | None
+    services: Services, request: replacements.Request, caller: Caller, key: Key | None
 ) -> StartResult:
     """Start the replacement, or find the run that this key has started; a refused start does not use up the key."""
     fields = replacements.payload(request) | {"requested_by": caller.name}
-    request = ReplacementRequest.model_validate(fields)
+    request = type(request).model_validate(fields)
     try:
         started = await _start_once(services, request, key)
     except Problem:
@@ -118,7 +120,7 @@ async def worker_warnings(services: Services) -> list[str]:
     return []
 
 
-async def _start_once(services: Services, request: ReplacementRequest, key: Key | None) -> StartResult:
+async def _start_once(services: Services, request: replacements.Request, key: Key | None) -> StartResult:
     workflow_id = replacements.workflow_id(request, services.admin_cluster)
     if key is None:
         return await _start(services, request, workflow_id, None)
@@ -162,13 +164,13 @@ async def _claim(services: Services, key: Key, workflow_id: str) -> KeyEntry:
 
 
 async def _start_claimed(
-    services: Services, request: ReplacementRequest, key: Key, claim: KeyEntry
+    services: Services, request: replacements.Request, key: Key, claim: KeyEntry
 ) -> StartResult:
     try:
         if claim.taken_over and (run_id := await _find_older_run(services, claim.workflow_id, key)):
             started = StartResult(claim.workflow_id, run_id, repeated=True)
         else:
-            is_new = request.dry_run and not claim.taken_over
+            is_new = request.dry_run and not (claim.taken_over or isinstance(request, RecoveryRequest))
             started = await _start(services, request, claim.workflow_id, key, is_new=is_new)
     except AlreadyRunningProblem:
         await _try_to_store(services, "a key stays claimed", lambda store: store.release(key.text))
@@ -186,7 +188,7 @@ async def _start_claimed(
 
 async def _start(
     services: Services,
-    request: ReplacementRequest,
+    request: replacements.Request,
     workflow_id: str,
     key: Key | None,
     *,
@@ -239,7 +241,7 @@ async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str
 
 
 async def _record_request(
-    services: Services, request: ReplacementRequest, caller: Caller, key: Key | None, started: StartResult
+    services: Services, request: replacements.Request, caller: Caller, key: Key | None, started: StartResult
 ) -> None:
     """Record the request in the audit, so that the run is listed even before a worker picks it up."""
     event = AuditEvent(

@@ -20,6 +20,7 @@ from replace_etcd.audit.spreadsheet import write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.audit.year import Year, year_of
+from replace_etcd.models import recovery
 from replace_etcd.temporal import replacements
 
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -34,6 +35,13 @@ class FoundRun:
     run_id: str
     described: WorkflowExecutionDescription | None
     details: ReplacementDetails | None
+
+    @property
+    def is_recovery(self) -> bool:
+        """Whether the run is a recovery, and not a replacement."""
+        if self.described is not None:
+            return self.described.workflow_type == recovery.WORKFLOW_TYPE
+        return self.details is not None and bool(self.details.replacement.action)
 
     @property
     def is_running(self) -> bool:
@@ -132,7 +140,7 @@ async def _find_details(services: Services, name: str, errors: list[str]) -> Rep
 async def _describe(
     services: Services, name: str, details: ReplacementDetails | None, errors: list[str]
 ) -> WorkflowExecutionDescription | None:
-    """Temporal's description of the run; None if it is not found, cannot be read, or is not a replacement."""
+    """Temporal's description of the run; None if it is not found, cannot be read, or is of another workflow type."""
     run_id = name if UUID.fullmatch(name) else None
     try:
         async with asyncio.timeout(TEMPORAL_TIMEOUT_SECONDS):
@@ -149,12 +157,12 @@ async def _describe(
         if not (isinstance(error, RPCError) and error.status is RPCStatusCode.NOT_FOUND):
             errors.append(f"Temporal does not answer: {error or 'timeout'}")
         return None
-    return described if described.workflow_type == replacements.WORKFLOW else None
+    return described if described.workflow_type in replacements.WORKFLOWS else None
 
 
 async def _workflow_of(services: Services, run_id: str) -> str | None:
     """Search Temporal for the workflow id of a run that is not in the audit."""
-    query = f"WorkflowType = '{replacements.WORKFLOW}' AND RunId = '{run_id}'"
+    query = f"{replacements.OF_WORKFLOWS} AND RunId = '{run_id}'"
     async for run in services.client.list_workflows(query, limit=1):
         return run.id
     return None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Annotated
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Body, Depends, Header, Path, Query, Response
 from pydantic import AfterValidator, Field, StringConstraints
@@ -11,9 +11,9 @@ from pydantic import AfterValidator, Field, StringConstraints
 from replace_etcd.api import answer_routes as answers
 from replace_etcd.api import idempotent_start, lookup
 from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, NodeDownBody, ReasonBody, ResolveBody
-from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Operator, Reader, Starter
+from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Caller, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
-from replace_etcd.api.services import InjectedServices, temporal_errors
+from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.api.state import ReplacementState, state_of
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import Input, Message
@@ -127,14 +127,17 @@ class StartResponse(Message):
     warnings: list[str] = []
 
 
+START_RESPONSES: dict[int | str, dict[str, Any]] = {
+    200: {"model": StartResponse, "description": "an earlier request with the same key started it"},
+    **documented(409),
+}
+
+
 @router.post(
     "",
     status_code=202,
     summary="Start a replacement, or make a plan (dry_run)",
-    responses={
-        200: {"model": StartResponse, "description": "an earlier request with the same key started it"},
-        **documented(409),
-    },
+    responses=START_RESPONSES,
 )
 async def start(
     services: InjectedServices,
@@ -144,7 +147,19 @@ async def start(
     idempotency_key: IdempotencyKey = None,
 ) -> StartResponse:
     """`requested_by` is always the name of the token; Location is the URL of the replacement."""
-    services, wanted = services.of(request.admin_cluster), request.replacement
+    return await start_run(
+        services.of(request.admin_cluster), caller, request.replacement, response, idempotency_key
+    )
+
+
+async def start_run(
+    services: Services,
+    caller: Caller,
+    wanted: replacements.Request,
+    response: Response,
+    idempotency_key: str | None,
+) -> StartResponse:
+    """Start a replacement or a recovery once for its key, and set the status and the location of the response."""
     key = idempotent_start.key_of(wanted, caller, idempotency_key, services.admin_cluster)
     started = await idempotent_start.start(services, wanted, caller, key)
     warnings = list(started.warnings)
@@ -185,7 +200,7 @@ async def audit(services: InjectedServices, _caller: Reader, id: Id) -> Replacem
 async def approve(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
-    """The token that requested the replacement may not approve it, and gets a 403."""
+    """The token that requested the replacement may not approve it, and gets a 403. A recovery needs `confirm`."""
     return await answers.decide(services, id, caller, update="approve", verdict=verdict or ApprovalBody())
 
 

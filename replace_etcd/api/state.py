@@ -58,6 +58,11 @@ class ReplacementState(Message):
     drained: list[DrainedPod] = Field(default=[], description="pods of the node, and whether each is evicted")
     result: ReplacementResult | None = None
     admin_cluster: str = Field(default="", exclude_if=lambda name: not name)
+    action: str = Field(
+        default="",
+        exclude_if=lambda name: not name,
+        description="only of a recovery: restore, undo or delete_old_data",
+    )
 
 
 async def state_of(services: Services, found: FoundRun) -> ReplacementState:
@@ -137,4 +142,5 @@ async def _from_search_attributes(services: Services, found: FoundRun) -> Replac
         started_at=described.start_time,
         finished_at=described.close_time,
         admin_cluster=admin_cluster_of(services, found),
+        action=view.action if view else "",
     )

@@ -138,8 +138,9 @@ def windows(details: ReplacementDetails, end: datetime) -> list[Window]:
         Window("no PodDisruptionBudget", "nobudget", span.begin, span.end, span.is_open)
         for span in without_budget(details.steps, end)
     ]
-    if len(details.steps) > 1 and details.replacement.outcome not in CHANGED_NOTHING:
-        span = without_fault_tolerance(details.replacement.started_at, details.steps, end)
+    view = details.replacement
+    if len(details.steps) > 1 and view.outcome not in CHANGED_NOTHING and not view.action:
+        span = without_fault_tolerance(view.started_at, details.steps, end)
         found.append(Window("no fault tolerance", "nofault", span.begin, span.end, span.is_open))
     return found + _waits(details, end)
 

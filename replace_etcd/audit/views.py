@@ -8,6 +8,7 @@ from pydantic import Field, field_serializer
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.notice import recovery_in_words
 from replace_etcd.models.plan import Member, Plan
 from replace_etcd.models.request import FreeText
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
@@ -57,6 +58,13 @@ class ReplacementView(Message):
     waiting_for: str | None = None
     steps: int = 0
     admin_cluster: str = Field(default="", exclude_if=lambda name: not name)
+    action: str = Field(default="", exclude_if=lambda name: not name)
+    """Set only for a recovery: `restore`, `undo` or `delete_old_data`."""
+
+    @property
+    def subject(self) -> str:
+        """What the run is about, for display: the replica, or the recovery; empty if the replica is not known."""
+        return recovery_in_words(self.action) if self.action else self.replica or ""
 
     @property
     def where(self) -> str:
@@ -141,6 +149,7 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         waiting_for=None if end else _waiting_for(events),
         steps=sum(event.kind is EventKind.STEP for event in events),
         admin_cluster=_known(events, "admin_cluster") or "",
+        action=request.get("action", ""),
     )
 
 

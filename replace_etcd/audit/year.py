@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from replace_etcd.audit.store import AuditStore
 
 MAX_REPEATED = 5
-GOOD = (Outcome.REPLACED, Outcome.PLANNED)
+GOOD = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.PLANNED)
 BAD = (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
 WORST_FIRST = ("bad", "open", "mild", "good")
 
@@ -57,6 +57,8 @@ class Year:
     """The median duration of the runs that replaced a member."""
     days: list[Day]
     repeated: list[RepeatedReplacement]
+    recoveries: int = 0
+    """Recoveries appear in `days`, but are not counted as replacements."""
 
     def month(self, number: int) -> list[Day | None]:
         """The days of a month; None for a day without a replacement."""
@@ -76,8 +78,9 @@ def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
     return sum_up(number, [*store.each(filters.model_copy(update={"since": begin, "until": end}))])
 
 
-def sum_up(number: int, views: Sequence[ReplacementView]) -> Year:
+def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
     """Summarise the replacements of a year."""
+    views = [view for view in runs if not view.action]
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
     outcomes = Counter(view.outcome.value if view.outcome else "no end recorded" for view in views)
     members = Counter(
@@ -90,7 +93,8 @@ def sum_up(number: int, views: Sequence[ReplacementView]) -> Year:
         total=len(views),
         outcomes=dict(outcomes.most_common()),
         median_seconds=round(median(took), 1) if took else None,
-        days=_days(views),
+        days=_days(runs),
+        recoveries=len(runs) - len(views),
         repeated=[
             RepeatedReplacement(user_cluster, replica or "?", count, admin_cluster)
             for (admin_cluster, user_cluster, replica), count in members.most_common(MAX_REPEATED)

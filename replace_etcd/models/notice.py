@@ -5,9 +5,10 @@ from enum import StrEnum
 
 from replace_etcd.models import Message
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.models.target import IfSet
 
-# Outcomes that need no action: the member is replaced, or a person ended the run and nothing is worse than before.
-GOOD_ENDS = (Outcome.REPLACED, Outcome.DECLINED, Outcome.CANCELLED, Outcome.PLANNED)
+# Outcomes that need no action: the run has succeeded, or a person ended it and nothing is worse than before.
+GOOD_ENDS = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.DECLINED, Outcome.CANCELLED, Outcome.PLANNED)
 
 
 class WaitReason(StrEnum):
@@ -35,6 +36,8 @@ class Notice(Message):
     reason: str = ""
     choices: list[str] = []
     deadline: datetime | None = None
+    action: IfSet[str] = ""
+    """Set only for a recovery: the `action` of its request."""
 
     @property
     def has_ended_well(self) -> bool:
@@ -42,10 +45,17 @@ class Notice(Message):
         return self.event in GOOD_ENDS
 
 
+def recovery_in_words(action: str) -> str:
+    """Name the run of a recovery with this action, so that "of NAMESPACE" can follow."""
+    return {"undo": "the undoing of the recovery", "delete_old_data": "the cleanup after the recovery"}.get(
+        action, "the recovery"
+    )
+
+
 def sentence(notice: Notice) -> str:
     """Format the notice as one sentence."""
-    what = f"{notice.replica or 'the failed replica'} of {notice.user_cluster}"
-    event = f"{what}: {notice.event.value.replace('_', ' ')}"
+    what = recovery_in_words(notice.action) if notice.action else notice.replica or "the failed replica"
+    event = f"{what} of {notice.user_cluster}: {notice.event.value.replace('_', ' ')}"
     incident = f" ({notice.incident})" if notice.incident else ""
     reason = f": {one_line(notice.reason)}" if notice.reason else ""
     choices = f". Possible answers: {', '.join(notice.choices)}" if notice.choices else ""

@@ -11,6 +11,7 @@ from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
 
 from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as WHOLE_NODE
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.result import Outcome, Progress, Step
 from replace_etcd.monitoring.figures import DAY, Run, figures
 from replace_etcd.monitoring.gauges import Reading
@@ -40,8 +41,9 @@ class ReplacementMetrics:
         of_one = f"WorkflowType = '{replacements.WORKFLOW}' AND WorkflowId STARTS_WITH '{REPLACEMENT_PREFIX}'"
         running = await self._list(f"{of_one} AND ExecutionStatus = 'Running'")
         ended = await self._list(f"{of_one} AND ExecutionStatus != 'Running'", most=MAX_ENDED)
-        whole_nodes = await self._list(f"WorkflowType = '{WHOLE_NODE}' AND ExecutionStatus = 'Running'")
-        asked = sorted((*running, *whole_nodes), key=lambda run: run.start_time)[:MAX_QUERIED]
+        # These are not counted as replacements, but they may wait for an operator, too.
+        others = await self._list(f"WorkflowType IN {WHOLE_NODE, RECOVERY} AND ExecutionStatus = 'Running'")
+        asked = sorted((*running, *others), key=lambda run: run.start_time)[:MAX_QUERIED]
         answers = await asyncio.gather(*map(self._progress, asked))
         reported = {run.run_id: answer for run, answer in zip(asked, answers, strict=True) if answer}
         steps = {run_id: progress.steps for run_id, progress in reported.items()} | await self._steps_of(

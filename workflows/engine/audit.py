@@ -46,6 +46,7 @@ class AuditTrail:
         self._subject: dict[str, str | None] = {}
         self._requested_by: str | None = None
         self._dry_run = False
+        self._action = ""
         self._delivery: asyncio.Task[None] | None = None
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
@@ -77,9 +78,8 @@ class AuditTrail:
         submitted, info = request.model_dump(mode="json", exclude_unset=True), workflow.info()
         versions = {"replace-etcd": __version__, "namespace": info.namespace, "task_queue": info.task_queue}
         if isinstance(request, RecoveryRequest):
-            submitted["action"] = (
-                request.action.value
-            )  # by which the audit tells a recovery from a replacement
+            # The audit and the notices tell a recovery from a replacement by its action.
+            submitted["action"] = self._action = request.action.value
         self.note(
             EventKind.STARTED, request=submitted, versions=versions, first_run_id=info.first_execution_run_id
         )
@@ -191,6 +191,7 @@ class AuditTrail:
             workflow_id=info.workflow_id,
             run_id=info.run_id,
             requested_by=self._requested_by,
+            action=self._action,
             reason=reason,
             **self._subject,
             **fields,

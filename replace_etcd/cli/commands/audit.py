@@ -29,6 +29,7 @@ from replace_etcd.cli.render.audit import print_details, print_page, print_verif
 from replace_etcd.cli.render.help import App
 from replace_etcd.models.invalid import requirement
 from replace_etcd.runtime.text_file import read_text
+from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.service import NotReady, encryption_keys
 
@@ -137,6 +138,13 @@ def year(
     return Exit.OK
 
 
+def _newest_run(store: AuditStore, name: str) -> str:
+    """The run with this id, or the newer of a user cluster's last replacement and last recovery."""
+    recovery = replacements.recovery_id_of(name, connection.settings().admin_cluster)
+    found = filter(None, (store.find(name, connection.workflow_id_of(name)), store.find(recovery)))
+    return max(found, key=lambda run_id: store.events_of(run_id)[0].at, default="")
+
+
 @app.command()
 @with_admin_cluster
 @_blocking_command
@@ -152,7 +160,7 @@ def show(
 ) -> int:
     """Show one replacement: its plan, each step with its evidence, the answers, and the outcome."""
     with _open_store() as store:
-        details = store.show(store.find(name, connection.workflow_id_of(name)) or "")
+        details = store.show(_newest_run(store, name))
     if details is None:
         raise CliError(f"the audit has no replacement {name}; list all with: replace-etcd audit list --plans")
     if html is not None:

@@ -11,7 +11,7 @@ from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
-from replace_etcd.cli.render.text import new_console, print_text, without_commands
+from replace_etcd.cli.render.text import new_console, print_prose, print_text, without_commands
 from replace_etcd.models.notice import WaitReason
 
 SHORT_ID = 13
@@ -47,7 +47,7 @@ def _wide(page: Page) -> Table:
             f"{view.started_at:%Y-%m-%d %H:%M:%S}",
             lasted(view.took.total_seconds()) if view.took else "-",
             view.where,
-            view.replica or "-",
+            view.subject or "-",
             _state(view),
             view.incident or "-",
             view.who_asked,
@@ -86,6 +86,8 @@ def print_year(year: Year) -> None:
     console.print()
     if year.median_seconds is not None:
         console.print(f"half of the replacements took {lasted(year.median_seconds)} or less")
+    if year.recoveries:
+        console.print(f"runs of a recovery: {year.recoveries}")
     for member in year.repeated:
         console.print(f"{member.replica} of {member.where} was replaced {member.count} times", markup=False)
 
@@ -95,7 +97,7 @@ def print_details(details: ReplacementDetails) -> None:
     console = new_console()
     view = details.replacement
     for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):
-        console.print(line, markup=False)
+        print_prose(console, line)
     if view.reason:
         print_text(console, view.reason)
     table = Table("UTC", "took", "attempts", "step", "")
@@ -115,7 +117,7 @@ def _summary(view: ReplacementView) -> str:
     incident = f", {view.incident}" if view.incident else ""
     requested = f", requested by {view.requested_by or f'somebody ({NOT_RECORDED})'}"
     approved = f", approved by {view.approved_by}" if view.approved_by else ""
-    replica = view.replica or "the failed replica"
+    replica = view.subject or "the failed replica"
     return f"{replica} of {view.where}: {_state(view)}{incident}{requested}{approved}"
 
 
