@@ -20,7 +20,7 @@ from benchmarks.models import Machine, Model, Spread, machine, save, spread
 from benchmarks.say import say
 from replace_etcd.models.request import Approval
 from replace_etcd.temporal import replacements
-from tests.support.local_mode import person, without_logs
+from tests.support.local_mode import person
 from tests.support.product import product_on_model
 
 POLL_SECONDS = 0.2
@@ -51,9 +51,7 @@ async def _measure(runs: int, directory: Path) -> LocalMode:
     async with product_on_model(directory) as product, product.with_worker():
 
         async def failed() -> str:
-            namespace = (await product.backend.failed_cluster("Parallel")).namespace
-            product.proxy.rules[namespace] = [without_logs()]
-            return namespace
+            return (await product.backend.failed_cluster("Parallel")).namespace
 
         for number in range(runs + 1):  # the first round warms the caches, and is not counted
             namespace, began = await failed(), time.monotonic()

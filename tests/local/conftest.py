@@ -7,7 +7,7 @@ import pytest
 from tests.support.backends.model import model_backend
 from tests.support.faults.nodes import ModelCluster
 from tests.support.faults.proxy import Held, Rule
-from tests.support.local_mode import person, without_logs
+from tests.support.local_mode import person
 
 
 class Etcd:
@@ -15,7 +15,7 @@ class Etcd:
 
     def __init__(self, backend, cluster, before):
         self.namespace, self.cluster, self._before = cluster.namespace, cluster, before
-        self._rules = backend.proxy.rules[self.namespace] = [without_logs()]
+        self._rules = backend.proxy.rules[self.namespace] = []
 
     def hold(self, words):
         """Hold the next request that changes something and has these words in its path or its command."""

@@ -106,6 +106,18 @@ async def test_proxy_answers_instead_of_the_api_server(
     assert met.met == 1
 
 
+async def test_proxy_without_kubelets_answers_for_logs(control_plane, scratch):
+    async def no_output(*_):
+        return {}
+
+    async with (
+        Proxy(read_kubeconfig(control_plane.kubeconfig), no_output) as proxy,
+        through(proxy) as cluster,
+    ):
+        with pytest.raises(ClusterError, match="keep no logs"):
+            await cluster.read_log(scratch.namespace, "pod", "etcd", lines=1)
+
+
 async def test_a_busy_server_says_when_to_ask_again(proxy: Proxy, scratch: ScratchNamespace) -> None:
     met = rule(proxy, scratch, answers(429, retry_after=1))
     async with through(proxy) as cluster:

@@ -12,16 +12,10 @@ from pathlib import Path
 
 from lab.binaries import temporal_program
 from tests.support.binaries import beside_python
-from tests.support.faults.proxy import Rule, answers, on
 from tests.support.waiting import until
 
 WITHIN = 480.0
 ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r")
-
-
-def without_logs():
-    """A rule for the proxy of a model backend, which has no kubelet that could serve a log."""
-    return Rule(on(path=r"/log\b"), answers(500), times=None)
 
 
 class Command:

@@ -58,6 +58,11 @@ class Call:
         return "/exec?" in self.path
 
     @property
+    def is_log(self) -> bool:
+        """Whether the request reads the log of a container."""
+        return self.path.partition("?")[0].endswith("/log")
+
+    @property
     def is_watch(self) -> bool:
         """Whether the request is a watch, whose response is a stream."""
         return "watch=1" in self.path
@@ -77,12 +82,16 @@ class Passage:
             return await self._exec()
         if self.call.is_watch:
             return await self._watch()
+        if self._is_for_missing_kubelet:
+            return self.answer(500, message="the modelled nodes keep no logs")
         async with self._proxy.send(self._request, self.call) as answer:
             headers = {name: answer.headers[name] for name in ("Content-Type",) if name in answer.headers}
             return web.Response(status=answer.status, body=await answer.read(), headers=headers)
 
     async def to_the_end(self) -> None:
         """Forward the request and let it complete, even if the worker no longer waits for the response."""
+        if self._is_for_missing_kubelet:
+            return
         if not self.call.is_exec:
             async with self._proxy.send(self._request, self.call) as answer:
                 await answer.read()
@@ -92,6 +101,11 @@ class Passage:
                 async for frame in frames:
                     if frame[0] == STATUS_CHANNEL:
                         return
+
+    @property
+    def _is_for_missing_kubelet(self) -> bool:
+        """The API server would send the request to the kubelet's port of this machine, which is not the test's."""
+        return self.call.is_log and not self._proxy.has_kubelets
 
     async def accept(self) -> None:
         """Complete an exec's handshake before the command starts, so that a fault occurs after the handshake."""
@@ -103,7 +117,7 @@ class Passage:
             self._request.transport.abort()
         return web.Response()
 
-    def answer(self, status: int, retry_after: int | None = None) -> web.Response:
+    def answer(self, status: int, retry_after: int | None = None, message: str = "injected") -> web.Response:
         """Respond instead of the API server."""
         reason = REASONS[status]
         body = {
@@ -111,7 +125,7 @@ class Passage:
             "status": "Failure",
             "code": status,
             "reason": reason,
-            "message": "injected",
+            "message": message,
         }
         headers = {} if retry_after is None else {"Retry-After": str(retry_after)}
         return web.json_response(body, status=status, headers=headers)
@@ -252,8 +266,9 @@ class Proxy:
     """The fault-injecting proxy. Rules are kept by namespace, and `watchers` see every request before the rules do."""
 
     def __init__(self, access: Access, commands: Commands | None = None) -> None:
-        """With `commands`, execs are answered here and not by a kubelet behind the API server."""
+        """With `commands`, execs and logs are answered here and not by a kubelet behind the API server."""
         self._commands = commands
+        self.has_kubelets = commands is None
         self.tenants: dict[str, str] = {}
         """The user cluster of each node whose name does not contain its namespace."""
         self.rules: dict[str, list[Rule]] = {}
