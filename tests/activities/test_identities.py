@@ -227,7 +227,8 @@ async def test_plugin_is_run_again_after_a_401_and_its_error_is_reported(server:
         await cluster.close()
 
 
-async def test_oidc_tokens_are_renewed_and_written_back(server: Server) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+async def test_oidc_tokens_are_renewed_and_written_back(server: Server, encoding: str) -> None:
     config = {
         "idp-issuer-url": server.url,
         "idp-certificate-authority": "ca.crt",
@@ -236,6 +237,9 @@ async def test_oidc_tokens_are_renewed_and_written_back(server: Server) -> None:
         "id-token": "id-0",
     }
     kubeconfig = server.kubeconfig({"auth-provider": {"name": "oidc", "config": config}})
+    file = read_kubeconfig(kubeconfig).files[0]
+    text = file.read_text()
+    file.write_bytes(text.encode(encoding))
 
     def refused() -> None:
         server.known = lambda who: who == "id-1"
@@ -243,6 +247,8 @@ async def test_oidc_tokens_are_renewed_and_written_back(server: Server) -> None:
     assert await server.seen(kubeconfig, refused) == ["id-0", "id-0", "id-0", "id-1", "id-1"]
     kept = read_kubeconfig(kubeconfig).users["ann"].values["auth-provider"]
     assert kept["config"] == config | {"refresh-token": "refresh-1", "id-token": "id-1"}
+    renewed = text.replace("refresh-0", "refresh-1").replace("id-0", "id-1")
+    assert file.read_bytes() == renewed.encode(encoding)
 
 
 @pytest.mark.parametrize(

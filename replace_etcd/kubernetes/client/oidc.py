@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer
 from replace_etcd.kubernetes.client.kubeconfig import Entry
 from replace_etcd.kubernetes.client.proxies import proxy_for
 from replace_etcd.kubernetes.client.sessions import create_session
+from replace_etcd.runtime.text_file import encoding_of
 
 ISSUER_SECONDS = 30.0
 Tokens = dict[str, Any]
@@ -96,14 +97,16 @@ async def _request_tokens(config: Tokens, authority: ssl.SSLContext | bool) -> M
 def _write_back(user: Entry, old: Tokens, new: Tokens) -> None:
     """Replace the tokens in the text of the kubeconfig, so that everything else in it stays as it is."""
     try:
-        text = user.file.read_text()
+        content = user.file.read_bytes()
+        encoding = encoding_of(content).removesuffix("-sig")  # adds no byte-order mark to UTF-8
+        text = content.decode(encoding)
         for key, value in new.items():
             before = str(old.get(key))
             if found := re.search(rf"""{key}["']?\s*:\s*["']?{re.escape(before)}""", text):
                 text = text[: found.end() - len(before)] + str(value) + text[found.end() :]
-        user.file.write_text(text)
+        user.file.write_bytes(text.encode(encoding))
         problem = "" if new["refresh-token"] in text else "the old refresh-token was not found in the file"
-    except OSError as error:
+    except (OSError, UnicodeDecodeError) as error:
         problem = str(error)
     if problem and new["refresh-token"] != old["refresh-token"]:
         warning = "the new refresh-token is kept in memory only: after a restart, a new login may be needed"
