@@ -1,6 +1,7 @@
 """Shell completion of user clusters, from the newest replacements that Temporal lists.
 
-If Temporal does not answer quickly, nothing is completed and nothing is printed.
+If Temporal does not answer quickly, nothing is completed and nothing is printed. Local mode completes nothing: its
+Temporal runs only during a command.
 """
 
 from __future__ import annotations
@@ -8,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+
+from replace_etcd.cli import invocation
 
 TIMEOUT_SECONDS = 1.5
 MAX_REPLACEMENTS = 200
@@ -24,6 +27,8 @@ def running(incomplete: str) -> list[str]:
 
 
 def _complete(incomplete: str, condition: str) -> list[str]:
+    if invocation.is_local():
+        return []
     found: list[str] = []
     with (
         contextlib.suppress(Exception),

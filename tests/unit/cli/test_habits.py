@@ -11,7 +11,7 @@ from unittest import mock
 import pytest
 from typer.testing import CliRunner
 
-from replace_etcd.cli import common_options, connection, invocation, requests
+from replace_etcd.cli import common_options, completion, connection, invocation, requests
 from replace_etcd.cli.app import COMMANDS, app, kubectl_app
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.options import parse_time
@@ -140,6 +140,20 @@ def test_plugin_is_local_unless_a_temporal_is_configured(received, line, variabl
     os.environ.update(variables)
     received(line)
     assert invocation.is_local() == is_local
+
+
+@pytest.mark.parametrize(
+    ("program", "line", "offered"),
+    [
+        (app, "replace-etcd watch ", ["shared"]),
+        (app, "replace-etcd watch --local ", []),
+        (kubectl_app, "kubectl-replace_etcd watch ", []),
+    ],
+)
+def test_local_mode_completes_no_user_cluster_of_a_shared_temporal(program, line, offered, monkeypatch):
+    monkeypatch.setattr(completion, "_list_user_clusters", lambda _: ["shared"])
+    bash = {"_COMPLETE": "complete_bash", "COMP_WORDS": line, "COMP_CWORD": str(len(line.split()))}
+    assert CliRunner().invoke(program, env=bash, complete_var="_COMPLETE").stdout.split() == offered
 
 
 def test_default_profile_of_the_temporal_cli_counts_as_configured(received, tmp_path):
