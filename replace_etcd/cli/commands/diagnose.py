@@ -15,6 +15,7 @@ from replace_etcd.cli import options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
 from replace_etcd.models.diagnosed import Diagnosed, State
+from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.settings import Settings
 from replace_etcd.survey.direct import NoKubeconfig, survey_directly
@@ -65,8 +66,7 @@ def _settings() -> Settings:
     try:
         return Settings()
     except ValidationError as error:
-        wrong = sorted({f"REPLACE_ETCD_{str(each['loc'][0]).upper()}" for each in error.errors()})
-        raise CliError(f"the value of {' and '.join(wrong)} is not valid; see docs/settings.md") from None
+        raise CliError(invalid_setting(error)) from None
 
 
 def _write(file: Path, document: dict[str, object]) -> None:

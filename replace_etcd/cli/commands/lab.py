@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Annotated, Literal, NoReturn
 
 import typer
 from pydantic import ValidationError
-from rich.console import Console
 
 from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
 from replace_etcd.cli.options import (
@@ -36,6 +35,7 @@ from replace_etcd.cli.options import (
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.lab import print_lab_status
 from replace_etcd.cli.render.progress import Narrator
+from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.invalid import requirement
 
 if TYPE_CHECKING:
@@ -178,7 +178,7 @@ async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", 
     """Run a lab until Ctrl-C, or until the lab fails."""
     from lab.runner import running_lab
 
-    narrator = Narrator(Console(highlight=False))
+    narrator = Narrator(new_console())
     options = lab_options(choice).model_copy(
         update={**ROOM_ELSEWHERE, "nodes": nodes, "spare_nodes": spare_nodes}
     )
@@ -279,7 +279,7 @@ async def turn_on(directory: Path, node: str) -> int:
 
 
 def _print(text: str) -> None:
-    Console(highlight=False).print(text, markup=False, soft_wrap=True)
+    new_console().print(text, markup=False, soft_wrap=True)
 
 
 async def print_status(directory: Path, *, as_json: bool) -> int:
@@ -289,5 +289,5 @@ async def print_status(directory: Path, *, as_json: bool) -> int:
     if as_json:
         print(status.model_dump_json(indent=2))  # noqa: T201 - no colours, no wrapping
     else:
-        print_lab_status(Console(highlight=False), status)
+        print_lab_status(new_console(), status)
     return Exit.OK

@@ -5,8 +5,6 @@ A terminal shows the end of a long output, so the most endangered etcd comes las
 
 from __future__ import annotations
 
-import os
-import shlex
 import shutil
 import sys
 import textwrap
@@ -14,7 +12,7 @@ from collections.abc import Sequence
 
 import typer
 
-from replace_etcd.cli.invocation import as_typed, selectors
+from replace_etcd.cli.invocation import as_typed
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.survey import Health
@@ -107,9 +105,4 @@ def _wrapped(text: str) -> list[str]:
 
 
 def _as_typed(step: WayOut) -> WayOut:
-    """Make each command reach the cluster that was diagnosed, which need not be kubectl's current context."""
-    words = ["--kubeconfig", os.environ["KUBECONFIG"]] if "--kubeconfig" in selectors() else []
-    words += ["--context", context] if (context := os.environ.get("REPLACE_ETCD_CONTEXT")) else []
-    kubectl = shlex.join(["kubectl", *words, "-n"])
-    commands = [as_typed(each.replace("kubectl -n ", f"{kubectl} ")) for each in step.commands]
-    return step.model_copy(update={"commands": commands})
+    return step.model_copy(update={"commands": [as_typed(each) for each in step.commands]})
