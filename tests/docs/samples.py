@@ -24,6 +24,7 @@ SAMPLE = re.compile(r"^```console\n\$ replace-etcd ([^\n]*)\n(.*?)^```$", re.MUL
 FAILED = "kube-etcd-1"
 TIMEOUT_SECONDS = 300
 COMMANDS = {
+    "diagnose": None,
     "discover": None,
     "doctor --user-cluster user-cluster-1": None,
     "survey": None,
@@ -35,6 +36,8 @@ COMMANDS = {
     "audit show user-cluster-1": (9, 3),
 }
 """The commands in the order in which they run. Of a long output, the page shows this many first and last lines."""
+EXIT_CODES = {"diagnose": 1}
+"""The commands that do not end with 0."""
 OMITTED = "..."
 PROGRESS = re.compile(r" *[\d.]+ s  (?!started|done)")
 """Whether `--watch` prints a line about a step that is still running depends on the speed of the machine."""
@@ -115,7 +118,7 @@ async def capture(directory):
     async with asyncio.timeout(TIMEOUT_SECONDS), cluster_with_failed_member(directory) as environment:
         for command in COMMANDS:
             code, output = await _run(command, environment)
-            assert code == 0, f"{command} ended with {code}:\n{output}"
+            assert code == EXIT_CODES.get(command, 0), f"{command} ended with {code}:\n{output}"
             output = re.sub(rf"(?<= on | at ){re.escape(socket.gethostname())}\b", "worker-1", output)
             outputs[command] = output.replace(str(directory), "/srv")
     return outputs
