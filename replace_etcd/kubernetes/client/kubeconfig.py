@@ -79,7 +79,11 @@ class Kubeconfig:
     def context(self, wanted: str | None) -> Entry:
         """Return the named context, or the current context if no name is given."""
         name = wanted or self.current
-        files, known = ", ".join(map(str, self.files)), ", ".join(self.contexts) or "none"
+        files, known = ", ".join(map(str, self.files)), ", ".join(self.contexts)
+        if not known:
+            raise ConfigException(
+                f"{files} has no contexts: name another file with --kubeconfig or KUBECONFIG"
+            )
         if not name:
             raise ConfigException(f"{files} has no current context: {CHOOSE}: {known}")
         if name not in self.contexts:

@@ -66,6 +66,7 @@ def test_each_kubeconfig_error_is_explained(tmp_path: Path) -> None:
         "has no context c: set --context or REPLACE_ETCD_CONTEXT to one of these: a, b": lambda: (
             found.context("c")
         ),
+        "has no contexts: name another file": lambda: read_kubeconfig(os.devnull).context(None),
         "names the cluster 'gone', which no file of": lambda: found.cluster_of(found.context("a")),
         "names no file that exists": lambda: read_kubeconfig(str(tmp_path / "missing")),
         "yaml is not valid YAML": lambda: read_kubeconfig(str(wrong_yaml)),
