@@ -17,6 +17,7 @@ from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.pod import SHELL, recovery_pod_name
 from replace_etcd.recovery.pods import mount
+from replace_etcd.recovery.retries import with_few_attempts
 from replace_etcd.recovery.source import chunks_of
 from replace_etcd.recovery.volume import SOURCE, MemberVolume, directory_of
 from replace_etcd.runtime.gather import gather
@@ -37,7 +38,7 @@ class RecoveryDataActivities:
     @step("copy the snapshot of the source to the worker", attempt=HOUR, total=2 * HOUR, interruptible=True)
     async def keep_source_snapshot(self, input: RecoveryInput) -> TargetUpdated:
         """Store the snapshot outside the cluster. Idempotent: each attempt writes its own file."""
-        async with fenced(self._tools, input) as attempt:
+        async with with_few_attempts(), fenced(self._tools, input) as attempt:
             snapshot = await self._fetch(attempt, input.target)
         target = input.target.model_copy(update={"snapshot_path": snapshot.path})
         return TargetUpdated(
@@ -59,7 +60,7 @@ class RecoveryDataActivities:
         Idempotent: the directory gets its final name only when it is complete.
         """
         target = input.target
-        async with fenced(self._tools, input) as attempt:
+        async with with_few_attempts(), fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             unprepared = [volume for volume in volumes if not await volume.is_prepared()]
             path = Path(target.snapshot_path)

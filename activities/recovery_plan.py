@@ -1,5 +1,6 @@
 """The first step of a recovery: checks what Kubernetes and the members show, and changes nothing."""
 
+import asyncio
 from datetime import UTC, datetime
 
 from temporalio import activity
@@ -20,7 +21,7 @@ from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.examination import WaitLimits, examine, state_of
 from replace_etcd.preflight.plan import summary
-from replace_etcd.preflight.state import Findings
+from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import ANSWER_SECONDS
@@ -30,6 +31,7 @@ from replace_etcd.step import step
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
+TRIES, ELECTION_SECONDS = 3, 2.0
 LASTING = (Cause.IMAGE, Cause.CONFIGURATION, Cause.CERTIFICATE)
 """The causes for which a member would not start on restored data either."""
 
@@ -70,7 +72,7 @@ class RecoveryPlanActivities:
         )
         state.findings = findings
         state.request = state.request.model_copy(update={"client_secret": request.client_secret})
-        diagnosis = diagnose((await examine(state, WaitLimits(ANSWER_SECONDS))).evidence)
+        diagnosis = await _diagnosis_of(state)
         _check_diagnosis(findings, request, diagnosis, size)
         target = (
             None
@@ -160,6 +162,16 @@ class RecoveryPlanActivities:
                 "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the worker cannot keep a snapshot of the source"
             )
             findings.refuse("snapshot directory", evidence, "set it for the worker, or use --local")
+
+
+async def _diagnosis_of(state: PreflightState) -> EtcdDiagnosis:
+    """Ask again while the answer is unclear: a member follows its dead leader until the election timeout."""
+    for _ in range(TRIES):
+        diagnosis = diagnose((await examine(state, WaitLimits(ANSWER_SECONDS))).evidence)
+        if diagnosis.cure is not Cure.UNKNOWN:
+            break
+        await asyncio.sleep(ELECTION_SECONDS)
+    return diagnosis
 
 
 def _plan(**fields: object) -> Plan:

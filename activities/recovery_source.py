@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import AsyncExitStack
 
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import ExaminationInput, PodsInput, RecoveryInput, TargetUpdated
@@ -15,6 +15,7 @@ from replace_etcd.recovery.answers import ask_running_members, with_quorum
 from replace_etcd.recovery.findings import check_need
 from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pods import mount
+from replace_etcd.recovery.retries import with_few_attempts
 from replace_etcd.recovery.source import Reader, file_of
 from replace_etcd.recovery.volume import SOURCE, MemberVolume
 from replace_etcd.runtime.gather import gather
@@ -42,7 +43,7 @@ class RecoverySourceActivities:
         Idempotent: each attempt deletes the copies of earlier attempts, and begins again.
         """
         tools, target, findings = self._tools, input.target, Findings()
-        async with fenced(tools, input) as attempt, AsyncExitStack() as stack:
+        async with with_few_attempts(), fenced(tools, input) as attempt, AsyncExitStack() as stack:
             mounts = gather(*(mount(tools, attempt, target, pod) for pod in input.pods))
             volumes, statuses = await gather(mounts, ask_running_members(tools, target))
             target = target.with_members([volume.member for volume in volumes])
@@ -119,7 +120,7 @@ class RecoverySourceActivities:
     async def confirm_source(self, input: PodsInput) -> StepResult:
         """Now that every member is stopped, open again the data that has changed or could not be examined before."""
         target = input.target
-        async with fenced(self._tools, input) as attempt, AsyncExitStack() as stack:
+        async with with_few_attempts(), fenced(self._tools, input) as attempt, AsyncExitStack() as stack:
             reader = Reader(target, self._tools.settings, stack)
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             opened = await gather(*(_must_not_be_newer(reader, target, volume) for volume in volumes))
@@ -138,7 +139,9 @@ class RecoverySourceActivities:
                 name=pod, reading=Reading.SERVING, revision=status.revision, cluster_id=status.cluster_id
             )
         if had_quorum and not serving:
-            raise PreconditionFailed("a cluster has lost its quorum during the examination: start again")
+            raise NotYet(
+                "the members that followed a leader no longer do, so their data has to be opened, too"
+            )
         wanted = THE_FILE if request.from_snapshot else request.source
         source = choice.choose(list(found.values()), wanted)
         candidates = [choice.with_verdict(each, source, is_wanted=bool(wanted)) for each in found.values()]

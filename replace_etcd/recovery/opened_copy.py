@@ -18,8 +18,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from replace_etcd.diagnosis.etcd_log import last_error, last_lines
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.etcd_log import read_log
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, ReplacementError, SnapshotDamaged
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import (
@@ -37,7 +37,8 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.pod import ETCD, SHELL
-from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume
+from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume, error_in
+from replace_etcd.runtime.gather import gather
 
 COPIES = f"{SCRATCH}/copies"
 READY = b"ready to serve client requests"
@@ -62,7 +63,7 @@ class OpenedCopy:
     def __init__(self, volume: MemberVolume, directory: str) -> None:
         self.volume, self._directory = volume, directory
         self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
-        self._pem = f"{directory}.pem"
+        self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
         self._log, self._is_ready = b"", asyncio.Event()
         self.commit_index = 0
 
@@ -108,14 +109,22 @@ class OpenedCopy:
         await self.volume.shell("setting root's password", SET_PASSWORD, *command)
 
     def _command(self, *words: str, logs_in: bool = False) -> list[str]:
-        endpoint, pem = f"https://127.0.0.1:{self._port}", self._pem
-        access = EtcdctlAccess(endpoint=endpoint, cacert=pem, cert=pem, key=pem, logs_in_as_root=logs_in)
+        endpoint, files = (
+            f"https://127.0.0.1:{self._port}",
+            {"cacert": self._certificate, "cert": self._certificate},
+        )
+        access = EtcdctlAccess.model_validate(
+            {"endpoint": endpoint, "key": self._key, "logs_in_as_root": logs_in, **files}
+        )
         return etcdctl(list(words), access, endpoint=endpoint, seconds=LONG_SECONDS)
 
     async def serve(self) -> None:
         """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
-        pem, client = _certificate_of_root(), f"https://127.0.0.1:{self._port}"
-        await self.volume.upload(self._pem, len(pem), _once(pem))
+        client, files = (
+            f"https://127.0.0.1:{self._port}",
+            zip((self._certificate, self._key), _identity_of_root(), strict=True),
+        )
+        await gather(*(self.volume.upload(path, len(pem), _once(pem)) for path, pem in files))
         command = [
             *(
                 "etcd",
@@ -125,7 +134,11 @@ class OpenedCopy:
             ),
             f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
             *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}", "--client-cert-auth"),
-            *(f"--{name}={self._pem}" for name in ("cert-file", "key-file", "trusted-ca-file")),
+            *(
+                f"--cert-file={self._certificate}",
+                f"--key-file={self._key}",
+                f"--trusted-ca-file={self._certificate}",
+            ),
             *("--enable-grpc-gateway=false", "--log-outputs=stdout"),
         ]
         ended = await self.volume.stream(ETCD, command, self._read_log, silence=2 * LONG_SECONDS)
@@ -136,9 +149,12 @@ class OpenedCopy:
             raise PreconditionFailed(
                 f"etcd was killed while it opened the data of {self.volume.member.pod}: raise its memory limit"
             )
-        raise SnapshotDamaged(
-            f"etcd does not start on it ({quoted(last_error(log) or ' '.join(last_lines(log, 1)))})"
-        )
+        finding = read_log(log)
+        if finding and finding.trouble not in CURED_BY_REPLACEMENT:  # no verdict on the data
+            raise PreconditionFailed(
+                f"etcd does not start in the Pod for {self.volume.member.pod} ({error_in(log)})"
+            )
+        raise SnapshotDamaged(f"etcd does not start on it ({error_in(log)})")
 
     async def until_ready(self) -> None:
         """Wait until the copy serves, and read its status before a lease can expire."""
@@ -187,8 +203,8 @@ async def _once(content: bytes) -> AsyncIterator[bytes]:
     yield content
 
 
-def _certificate_of_root() -> bytes:
-    """Return one PEM file that is the authority, the server's certificate and root's, with its key."""
+def _identity_of_root() -> tuple[bytes, bytes]:
+    """Return a certificate that is the authority's, the server's and root's, and its key."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
     certificate = (
@@ -201,4 +217,4 @@ def _certificate_of_root() -> bytes:
     )
     pem = serialization.Encoding.PEM
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return certificate.public_bytes(pem) + private
+    return certificate.public_bytes(pem), private

@@ -8,6 +8,8 @@ import posixpath
 from collections.abc import AsyncIterator
 
 from replace_etcd.cluster import CommandResult, Sink
+from replace_etcd.diagnosis.etcd_log import last_error, last_lines
+from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
@@ -175,7 +177,8 @@ class MemberVolume:
         answer = await self.run(
             ETCD, [tool, "snapshot", "restore", file, f"--data-dir={directory}", *options]
         )
-        output_of(f"{tool} snapshot restore for {self.member.pod}", answer)
+        if answer.exit_code:
+            raise CommandFailed(f"{tool} snapshot restore", answer.exit_code, error_in(answer.stderr))
 
     async def is_prepared(self) -> bool:
         """Whether the restored data lies beside the old data, or is in use already."""
@@ -232,6 +235,11 @@ class MemberVolume:
         variables = "set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4\n"
         places = [self.data, self._log or f"{self.data}/member/wal", self._work, self._marker]
         return ["/bin/sh", "-c", variables + script, "sh", *places, *arguments]
+
+
+def error_in(output: str) -> str:
+    """Quote the error with which one of etcd's programs has ended, without Go's stack trace."""
+    return quoted(last_error(output) or " ".join(last_lines(output, 1)))
 
 
 def directory_of(pod: str) -> str:

@@ -233,7 +233,7 @@ class RealNodesBackend(LabBackend):
 async def reset(product, wanted=None):
     """Terminate the replacements that the last situation left running, and create a new, healthy user cluster."""
     running = [each async for each in product.client.list_workflows('ExecutionStatus="Running"')]
-    if running := [each for each in running if each.workflow_type.startswith("Replace")]:
+    if running := [each for each in running if each.workflow_type.startswith(("Replace", "Recover"))]:
         await product.worker.kill()  # or its activities would go on, in the next user cluster
         for each in running:
             handle = product.client.get_workflow_handle(each.id)

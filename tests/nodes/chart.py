@@ -1,0 +1,155 @@
+"""A chart that sets ETCD_INITIAL_CLUSTER_STATE=new, with start scripts that add a member and a hook that removes it.
+
+The two scripts do what matters of bitnami's images before 2025: only `existing` lets a pod without data add itself,
+which fails if the member is listed; the hook leaves a file that makes the next start delete the data. A pod
+that has added itself leaves an empty `member_id`, with which it does not start again.
+"""
+
+from lab.real_nodes.models import Image
+from tests.support.backends.real_nodes import eventually, reset
+
+STATE = "ETCD_INITIAL_CLUSTER_STATE"
+SCRIPTS = "/opt/bitnami/scripts/etcd"
+PODS = ["vault-0", "vault-1", "vault-2"]
+ENTRYPOINT = """#!/bin/bash
+set -e
+if [ -d "$ETCD_DATA_DIR/member" ]; then
+  ! grep -qs removed /disk/member_removal.log || rm -rf "$ETCD_DATA_DIR"
+  rm -f /disk/member_removal.log
+  [ ! -f "$ETCD_DATA_DIR/member_id" ] || [ -s "$ETCD_DATA_DIR/member_id" ]
+fi
+if [ ! -d "$ETCD_DATA_DIR/member" ] && [ "$ETCD_INITIAL_CLUSTER_STATE" = existing ]; then
+  etcdctl --endpoints=vault-0.vault:2379 member add "$ETCD_NAME" --peer-urls="$ETCD_INITIAL_ADVERTISE_PEER_URLS"
+  mkdir -p "$ETCD_DATA_DIR" && : >"$ETCD_DATA_DIR/member_id"
+fi
+exec etcd
+"""
+PRE_STOP = """#!/bin/bash
+id=$(etcdctl --endpoints=vault-0.vault:2379 member list | grep -F "$ETCD_INITIAL_ADVERTISE_PEER_URLS" | cut -d, -f1)
+[ ! -e /disk/db/member ] || etcdctl --endpoints=vault-0.vault:2379 member remove "$id" >/disk/member_removal.log
+"""
+
+
+def manifests(image, *, has_hook, state_in_config_map, volume, pods):
+    variables = {
+        "ETCD_ON_K8S": "yes",
+        "ETCD_DATA_DIR": "/disk/db",
+        "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
+        "ETCD_ADVERTISE_CLIENT_URLS": "http://$(ETCD_NAME).vault:2379",
+        "ETCD_LISTEN_PEER_URLS": "http://0.0.0.0:2380",
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://$(ETCD_NAME).vault:2380",
+        "ETCD_INITIAL_CLUSTER": ",".join(f"{pod}=http://{pod}.vault:2380" for pod in pods),
+    } | ({} if state_in_config_map else {STATE: "new"})
+    container = {
+        "name": "etcd",
+        "image": image,
+        "envFrom": [{"configMapRef": {"name": "vault"}}] if state_in_config_map else [],
+        "env": [
+            {"name": "ETCD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            *({"name": name, "value": value} for name, value in variables.items()),
+        ],
+        "volumeMounts": [{"name": "disk", "mountPath": "/disk"}],
+    } | ({"lifecycle": {"preStop": {"exec": {"command": [f"{SCRIPTS}/prestop.sh"]}}}} if has_hook else {})
+    labels = {"app": "vault"}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    service = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": labels}
+    stateful_set = {
+        "serviceName": "vault",
+        "replicas": len(pods),
+        "podManagementPolicy": "Parallel",
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+        "volumeClaimTemplates": [{"metadata": {"name": "disk"}, "spec": claim}],
+    }
+    if volume:
+        del stateful_set["volumeClaimTemplates"]
+        stateful_set["template"]["spec"]["volumes"] = [{"name": "disk", **volume}]
+        container["volumeMounts"][0]["subPathExpr"] = "$(ETCD_NAME)"
+    named = {"metadata": {"name": "vault"}}
+    return [
+        {"apiVersion": "v1", "kind": "ConfigMap", **named, "data": {STATE: "new"}},
+        {"apiVersion": "v1", "kind": "Service", **named, "spec": service},
+        {"apiVersion": "apps/v1", "kind": "StatefulSet", **named, "spec": stateful_set},
+    ]
+
+
+class Chart:
+    """The installed chart, in the namespace `vault`."""
+
+    def __init__(self, product):
+        self.product = product
+        self.before, self.first_pod = {}, {}
+
+    async def install(self, *, has_scripts=True, state_in_config_map=False, volume=None, pods=PODS):
+        product, image, files = self.product, "charts.example/etcd:old", {}
+        await reset(product)
+        for name, text in (
+            {"entrypoint.sh": ENTRYPOINT, "prestop.sh": PRE_STOP}.items() if has_scripts else ()
+        ):
+            script = files[f"{SCRIPTS}/{name}"] = product.directory / name
+            script.write_text(text)
+            script.chmod(0o755)
+        built = Image(name=image, etcd=product.backend.etcd, files=files, entrypoint=list(files)[:1])
+        await product.lab.publish_image(built)
+        objects = manifests(
+            image, has_hook=has_scripts, state_in_config_map=state_in_config_map, volume=volume, pods=pods
+        )
+        await product.backend.apply(objects, "vault")
+        for pod in pods:
+            await eventually(
+                lambda pod=pod: self.etcdctl(pod, "put", "key", "kept"), f"a write through {pod}"
+            )
+        self.before, self.first_pod = await self.spec(), await self._survivor()
+        return self
+
+    async def kubectl(self, *words):
+        return await self.product.backend.kubectl("--namespace=vault", *words)
+
+    async def etcdctl(self, pod, *words):
+        return await self.kubectl("exec", pod, "--", "etcdctl", *words)
+
+    async def spec(self):
+        return (await self.product.kube.get("statefulsets", "vault", "vault"))["spec"]
+
+    async def _survivor(self):
+        pod = await self.product.backend.pod("vault-0", "vault")
+        return pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"]
+
+    async def members(self):
+        return [line.split(", ") for line in (await self.etcdctl("vault-0", "member", "list")).splitlines()]
+
+    async def damage(self, fault, pod="vault-1"):
+        await self.product.lab.destroy_other(
+            "vault", pod, container="etcd", directory="/disk/db", fault=fault
+        )
+
+    async def leave(self, pod):
+        """Run the pod's hook until the member is removed; the pod then starts without data and with `new`."""
+
+        async def has_left():
+            if all(name != pod for _, _, name, *_ in await self.members()):
+                return True
+            await self.kubectl("exec", pod, "--", f"{SCRIPTS}/prestop.sh")
+            return False
+
+        await eventually(has_left, f"{pod} to leave")
+
+    async def plan(self, holds):
+        async def found():
+            plan = (
+                await self.product.result(await self.product.start(user_cluster="vault", dry_run=True))
+            ).plan
+            return holds(plan) and plan
+
+        return await eventually(found, "the expected plan")
+
+    async def replace(self):
+        """Replace a member, and assert that three voters have the data and that vault-0 was never restarted."""
+        await self.plan(lambda plan: not plan.refusals)
+        result = await self.product.result(await self.product.start(user_cluster="vault"))
+        assert result.outcome == "replaced", (result.reason, result.plan.refusals)
+        assert [(each[1], each[-1]) for each in await self.members()] == [("started", "false")] * 3
+        for pod in PODS:
+            assert "kept" in await self.etcdctl(pod, "get", "key", "--consistency=s")
+        assert await self._survivor() == self.first_pod
+        return result
