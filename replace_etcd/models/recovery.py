@@ -145,7 +145,7 @@ class Candidate(Message):
     reading: Reading = Reading.NONE
     revision: int = 0
     raft_index: int = 0
-    """The commit index plus one entry for each other member; 0 if the data has no write-ahead log."""
+    """The commit index; 0 if the data has no write-ahead log."""
     cluster_id: str = ""
     own_entries: int = 0
     """How many entries the opened copy has added itself. Each may have raised the revision, by expiring a lease."""

@@ -46,9 +46,10 @@ def certain_revision(candidate: Candidate) -> int:
 
 def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool:
     """Whether a member has got writes that the source lacks, since it was examined as `before`."""
-    if before.reading is candidate.reading is Reading.COPY:
-        return candidate.raft_index > before.raft_index and candidate.revision > before.revision
-    return certain_revision(candidate) > max(source.revision, before.revision)
+    known = max(source.revision, before.revision)
+    if before.raft_index and candidate.raft_index:
+        return candidate.raft_index > before.raft_index and candidate.revision > known
+    return certain_revision(candidate) > known
 
 
 def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: Collection[str]) -> list[str]:

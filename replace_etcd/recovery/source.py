@@ -50,12 +50,12 @@ class Reader:
             except (CommandFailed, SnapshotDamaged) as error:
                 problems.append(f"{reading.value}: {error}")
                 continue
-            identity = _identity(copy) if reading is Reading.COPY else {}
+            identity = self._identity(copy) if reading is Reading.COPY else {}
             if reading is Reading.SNAPSHOT and status:
-                identity = {"cluster_id": status.cluster_id}
+                identity = {"cluster_id": status.cluster_id, "raft_index": status.raft_index}
             fields = _contents(copy) | identity | {"reading": reading, "problem": "; ".join(problems)}
             return found.model_copy(update=fields)
-        return found.model_copy(update={"problem": "; ".join(problems) or "it has no data"})
+        return found.model_copy(update={"problem": problems[0] if problems else "it has no data"})
 
     async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:
         """Read a snapshot file of the worker, in any member's Pod. A database file without a checksum is accepted."""
@@ -103,6 +103,11 @@ class Reader:
             command = etcdctl(words, access, endpoint=url, seconds=seconds)
             output_of(f"etcdctl {' '.join(words[:2])}", await volume.run(SHELL, command))
 
+    def _identity(self, copy: OpenedCopy) -> dict[str, object]:
+        """`--force-new-cluster` has committed one entry for the removal of each other member."""
+        removals = len(self._target.members) - 1
+        return {"cluster_id": copy.status.cluster_id, "raft_index": max(1, copy.commit_index - removals)}
+
     async def _open(self, name: str, volume: MemberVolume, directory: str) -> OpenedCopy:
         self.copies[name] = await self._stack.enter_async_context(opened(volume, directory))
         return self.copies[name]
@@ -111,10 +116,6 @@ class Reader:
 def _contents(copy: OpenedCopy) -> dict[str, object]:
     own_entries = max(0, copy.status.raft_applied_index - copy.commit_index)
     return {"revision": copy.status.revision, "own_entries": own_entries}
-
-
-def _identity(copy: OpenedCopy) -> dict[str, object]:
-    return {"cluster_id": copy.status.cluster_id, "raft_index": copy.commit_index}
 
 
 def file_of(settings: Settings, name: str) -> tuple[Path, int]:

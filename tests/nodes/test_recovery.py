@@ -50,7 +50,7 @@ async def destroy_two(product, pods):
 
 async def restart(product, pod):
     before = (await product.backend.pod(pod))["status"]["containerStatuses"][0]["restartCount"]
-    await product.lab.signal_member(pod, "SIGKILL")
+    await product.lab.signal_member(pod, "kill")
 
     def runs_again(found):
         status = found["status"]["containerStatuses"][0]
@@ -145,7 +145,7 @@ async def test_wiped_members_that_have_formed_a_cluster_are_not_the_source(produ
     await product.lab.stop_traffic()
     await product.lab.destroy(pods[2], "hang")
     for pod in pods[:2]:
-        await product.lab.signal_member(pod, "SIGSTOP")
+        await product.lab.signal_member(pod, "stop")
     for pod in pods[:2]:
         await product.lab.destroy(pod, "wipe")
     await eventually(
@@ -233,7 +233,7 @@ async def test_failure_before_the_switch_puts_everything_back(product):
     await product.lab.destroy(pods[1], "hang")
     handle = await start_recovery(product, source=pods[2])
     assert (await next_question(product, handle)).waiting_for == "approval"
-    await product.lab.signal_member(pods[1], "SIGCONT")
+    await product.lab.signal_member(pods[1], "cont")
     await eventually(lambda: product.backend.etcdctl("put", "late", "write", member=pods[2]), "a write")
     await product.lab.destroy(pods[1], "hang")
 

@@ -1,0 +1,102 @@
+"""Which workloads count as etcd's clients, and how they are stopped and started."""
+
+from types import SimpleNamespace
+
+import jsonpatch
+import pytest
+
+from replace_etcd.errors import Forbidden, PreconditionFailed
+from replace_etcd.kubernetes.edits.scale import scaled_back, scaled_to_zero
+from replace_etcd.recovery.clients import find_clients
+from replace_etcd.recovery.source import file_of
+from replace_etcd.settings import Settings
+
+
+def workload(name, text="", *, kind="Deployment", namespace="tenant", replicas=2, **container):
+    spec = {"containers": [{"name": "main", "image": "etcd:2379", "args": [text], **container}]}
+    template = {"metadata": {"labels": {"app": name}}, "spec": spec}
+    body = {"jobTemplate": {"spec": {"template": template}}} if kind == "CronJob" else {"template": template}
+    return {
+        "kind": kind,
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": {"replicas": replicas, **body},
+    }
+
+
+async def clients_among(*workloads, everywhere=True, may_patch=True):
+    etcd = workload("etcd", kind="StatefulSet")
+    etcd["spec"]["serviceName"] = "peers"
+    services = [
+        {
+            "kind": "Service",
+            "metadata": {"name": name, "namespace": "tenant"},
+            "spec": {"selector": {"app": app}},
+        }
+        for name, app in (("etcd", "etcd"), ("events-etcd", "other"))
+    ]
+
+    async def find(kind, namespace=None):
+        if namespace is None and not everywhere:
+            raise Forbidden(403, "Forbidden", "")
+        found = [each for each in (*workloads, *services) if each["kind"] == kind.kind]
+        return [each for each in found if namespace in (None, each["metadata"]["namespace"])]
+
+    async def pages(kind):
+        yield await find(kind)
+
+    async def get(*_):
+        return {
+            "data": {"user.yaml": "etcd:\n  endpoints:\n    - etcd-0.peers.tenant.svc.cluster.local:2379"}
+        }
+
+    async def permitted(*_, **__):
+        return may_patch
+
+    cluster = SimpleNamespace(find=find, pages=pages, get=get, permitted=permitted)
+    return await find_clients(cluster, etcd, etcd["spec"]["template"]["spec"]["containers"][0], 2379)
+
+
+@pytest.mark.parametrize(
+    ("found", "is_client"),
+    [
+        (workload("a", "--etcd-servers=https://etcd:2379"), True),
+        (workload("a", env=[{"name": "E", "value": "etcd-1.peers:2379"}], kind="StatefulSet"), True),
+        (workload("a", envFrom=[{"configMapRef": {"name": "options"}}]), True),
+        (workload("a", "https://etcd-0.peers.tenant.svc:2379", namespace="other"), True),
+        (workload("a", "https://etcd:2379", namespace="other"), False),
+        (workload("a", "https://etcd.tenant-2.svc:2379", namespace="other"), False),
+        (workload("a", "https://events-etcd:2379"), False),
+        (workload("a", "https://etcd:2379", replicas=0), False),
+        (workload("a"), False),
+    ],
+)
+async def test_client_names_a_service_of_this_etcd(found, is_client):
+    assert bool((await clients_among(found)).to_stop) == is_client
+
+
+async def test_clients_that_cannot_be_stopped_are_named():
+    kinds = [workload(kind, "etcd:2379", kind=kind) for kind in ("Deployment", "DaemonSet", "CronJob")]
+    found = await clients_among(*kinds, everywhere=False, may_patch=False)
+    assert (found.to_stop, len(found.others)) == ([], 3)
+    assert "Deployments of other namespaces" in found.not_searched
+
+
+def test_scaling_to_zero_keeps_the_claims_and_is_undone_exactly():
+    before = workload("a", kind="StatefulSet", replicas=3)
+    before["metadata"]["annotations"] = {"theirs": "1"}
+    before["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete"}
+    stopped = jsonpatch.apply_patch(before, scaled_to_zero(before))
+    assert (stopped["spec"]["replicas"], stopped["spec"]["persistentVolumeClaimRetentionPolicy"]) == (
+        0,
+        {"whenScaled": "Retain"},
+    )
+    assert (scaled_to_zero(stopped), scaled_back(before)) == ([], [])
+    assert jsonpatch.apply_patch(stopped, scaled_back(stopped)) == before
+
+
+@pytest.mark.parametrize("name", ["../secret", "a/../../secret", "{outside}", "missing.db"])
+def test_request_reads_no_file_outside_the_snapshot_directory(tmp_path, name):
+    (tmp_path / "snapshots" / "a").mkdir(parents=True)
+    (tmp_path / "secret").write_text("x")
+    with pytest.raises(PreconditionFailed):
+        file_of(Settings(snapshot_dir=tmp_path / "snapshots"), name.format(outside=tmp_path / "secret"))

@@ -1,0 +1,111 @@
+"""The scripts that move a member's data, run by a real shell on a directory."""
+
+import asyncio
+import os
+import shutil
+from types import SimpleNamespace
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import CommandFailed
+from replace_etcd.recovery import volume as scripts
+from replace_etcd.settings import Settings
+from tests.unit.recovery.targets import target
+
+WORK = ".replace-etcd-recovery-etcd-0/t"
+OLD = {"data/member/snap/db": "old", "wal/0.wal": "old", "data/member_id": "1", "member_removal.log": ""}
+NEW = {"data/member/snap/db": "new", "wal/0.wal": "new", "data/member_id": "2"}
+RESTORED = {
+    f"{WORK}/new/{name}": text
+    for name, text in {"member/snap/db": "new", "log/0.wal": "new", "member_id": "2"}.items()
+}
+
+
+@pytest.fixture
+def root(tmp_path, monkeypatch):
+    monkeypatch.setattr(scripts, "DATA", str(tmp_path / "volume"))
+    write(tmp_path / "volume", OLD | RESTORED)
+    return tmp_path / "volume"
+
+
+def write(root, files):
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+def in_use(root):
+    files = [
+        path for path in root.rglob("*") if path.is_file() and "recovery" not in str(path.relative_to(root))
+    ]
+    return {str(path.relative_to(root)): path.read_text() for path in files}
+
+
+def volume(root, *, fails_at_move=0):
+    """A volume on which the command `mv` fails at its nth call, as if the Pod were killed there."""
+    tools = root.parent / "bin"
+    tools.mkdir(exist_ok=True)
+    (tools / "calls").write_text("")
+    counting = f'echo >>{tools}/calls; [ "$(wc -l <{tools}/calls)" != {fails_at_move} ] || exit 9'
+    for name, text in {"mv": f'{counting}; exec {shutil.which("mv")} "$@"', "sync": ""}.items():
+        (tools / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tools / name).chmod(0o755)
+
+    async def execute(_namespace, _pod, _container, command, *, seconds):
+        pipe, path = asyncio.subprocess.PIPE, f"{tools}:{os.environ['PATH']}"
+        process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe, env={"PATH": path})
+        output, errors = await process.communicate()
+        return CommandResult(output.decode(), errors.decode(), process.returncode)
+
+    planned = target(has_start_scripts=True)
+    member = planned.members[0].model_copy(update={"log_path": "wal"})
+    return scripts.MemberVolume(
+        SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=Settings()), planned, member
+    )
+
+
+@pytest.mark.parametrize("move", range(1, 8))
+async def test_switch_that_was_interrupted_at_any_move_is_finished_and_can_be_undone(root, move):
+    with pytest.raises(CommandFailed):
+        await volume(root, fails_at_move=move).exchange("old", "new")
+    for _ in range(2):
+        await volume(root).exchange("old", "new")
+        assert in_use(root) == NEW
+    assert (await volume(root).kept_data())["t"][0]
+
+    await volume(root).exchange("undone", "old")
+    assert in_use(root) == OLD
+    assert (root / WORK / "undone/member/snap/db").read_text() == "new"
+    assert not (await volume(root).kept_data())["t"][0]
+
+
+async def test_data_that_a_member_has_created_during_an_interrupted_switch_is_kept_too(root):
+    with pytest.raises(CommandFailed):
+        await volume(root, fails_at_move=2).exchange("old", "new")
+    write(root, {"data/member/snap/db": "empty"})
+    await volume(root).exchange("old", "new")
+    assert in_use(root) == NEW
+    assert (root / WORK / "old/member/snap/db").read_text() == "old"
+    assert [path.read_text() for path in (root / WORK).glob("old/member.*/snap/db")] == ["empty"]
+
+
+async def test_nothing_is_moved_without_restored_data(root):
+    shutil.rmtree(root / WORK / "new")
+    with pytest.raises(CommandFailed, match="does not exist"):
+        await volume(root).exchange("old", "new")
+    assert in_use(root) == OLD
+
+
+@pytest.mark.parametrize("had_marker", [False, True])
+async def test_rollback_deletes_the_restored_data_and_a_marker_that_the_stop_has_caused(root, had_marker):
+    write(root, {f"{WORK}/had-marker": ""} if had_marker else {})
+    await volume(root).discard()
+    assert sorted(os.listdir(root)) == ["data", *(["member_removal.log"] if had_marker else []), "wal"]
+
+
+async def test_rollback_never_deletes_switched_data(root):
+    await volume(root).exchange("old", "new")
+    with pytest.raises(CommandFailed, match="switched already"):
+        await volume(root).discard()
+    assert (root / WORK / "old/member/snap/db").read_text() == "old"
