@@ -56,7 +56,7 @@ from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.monitoring.collector import collecting
 from replace_etcd.monitoring.gauges import serve_metrics
 from replace_etcd.runtime import logs
-from replace_etcd.runtime.process import run_and_exit
+from replace_etcd.runtime.process import YOUNG_OBJECTS, run_and_exit
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
@@ -239,6 +239,7 @@ def main() -> int:
         return 2
     _allow_open_files()
     gc.freeze()  # imported modules live forever, so the garbage collector need not scan them
+    gc.set_threshold(YOUNG_OBJECTS)  # also for a program that calls this function without `run_and_exit`
     try:
         with suppress(KeyboardInterrupt), _traces(settings) as traces:
             asyncio.run(run(settings, traces))
