@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-full test-real explore test-faults test-faults-quick screenshots lint lock clean
 .PHONY: programs optional-programs lock-programs test-simulated
-.PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-report
+.PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
@@ -106,7 +106,7 @@ DATABASE ?= 0
 FLEET ?= 1 10 10real $(if $(filter 1 2 3 4,$(RUNS)),50,100 500)
 BENCH := $(BIN)/python -m benchmarks
 
-bench: bench-startup bench-diagnose bench-local bench-history bench-requests bench-replacement bench-fleet bench-node bench-report
+bench: bench-startup bench-diagnose bench-local bench-recovery bench-history bench-requests bench-replacement bench-fleet bench-node bench-report
 
 bench-replacement: setup
 	$(BENCH) replacement --runs $(RUNS) --database-size $(DATABASE) \
@@ -127,6 +127,9 @@ bench-history: setup
 
 bench-diagnose: setup
 	$(BENCH) diagnose --runs $(RUNS)
+
+bench-recovery: setup
+	$(BENCH) recovery --runs $(RUNS)
 
 bench-local: setup
 	$(BENCH) local --runs $(RUNS)

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.pods.member_pods import claim_names
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Problem
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan, Resume
 from replace_etcd.models.record import Record
@@ -32,7 +32,7 @@ from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
 TRIES, ELECTION_SECONDS = 3, 2.0
-LASTING = (Cause.IMAGE, Cause.CONFIGURATION, Cause.CERTIFICATE)
+LASTING = (Cause.IMAGE, Cause.CONFIGURATION)
 """The causes for which a member would not start on restored data either."""
 
 
@@ -196,6 +196,8 @@ def _check_diagnosis(
         )
     elif is_healthy and not request.from_snapshot:
         findings.refuse(NEEDED, f"etcd {HAS_QUORUM}, if one fails", "nothing is to be recovered")
+    elif diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+        findings.refuse(NEEDED, diagnosis.summary, diagnosis.way_out or "a restore does not cure this")
     elif lasting := [member for member in diagnosis.failed if member.cause in LASTING]:
         report = findings.refuse if size - len(lasting) < quorum(size) else findings.warn
         report(

@@ -191,8 +191,11 @@ async def _with_source_saved(target: RecoveryTarget, copy: OpenedCopy, findings:
         findings.warn(
             "authentication", "the source has another password for root; it gets the password of etcd's pods"
         )
-    elif has_authentication:
-        findings.ok("authentication", "it stays on, with the users and passwords of the source")
+    if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
+        evidence = (
+            "authentication stays on, and a client that has logged in before hangs until it logs in again"
+        )
+        findings.warn("logins", evidence, "restart the clients that the recovery does not stop")
     has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
     if not (has_authentication and has_secret):
         update |= {"client_secret": "", "client_password_key": ""}

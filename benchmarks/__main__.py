@@ -52,6 +52,11 @@ def arguments() -> argparse.Namespace:
     )
     local = parts.add_parser("local", help="what local mode adds to a replacement")
     local.add_argument("--runs", type=int, default=10)
+    recovery = parts.add_parser(
+        "recovery", help="a lost quorum: recover, and the vendor's restore as a script"
+    )
+    recovery.add_argument("--runs", type=int, default=3)
+    recovery.add_argument("--database-size", default="250MB")
     parts.add_parser("report", help="generate the tables and the picture from the stored results")
     return parser.parse_args()
 
@@ -119,6 +124,13 @@ def main() -> int:
         from benchmarks import local  # noqa: PLC0415
 
         local.run(asked.runs)
+    elif asked.part == "recovery":
+        from benchmarks import recovery  # noqa: PLC0415
+
+        recovery.run(
+            asked.runs,
+            LabOptions.model_validate({"database_size": asked.database_size, "pod_management": "Parallel"}),
+        )
     elif asked.part == "report":
         from benchmarks import report  # noqa: PLC0415
 

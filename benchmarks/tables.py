@@ -12,6 +12,7 @@ from benchmarks.history import Histories
 from benchmarks.local import LocalMode
 from benchmarks.models import RESULTS, Machine, Measurement, Replacements, Span, Spread, spread
 from benchmarks.node import DeadNode
+from benchmarks.recovery import Recoveries
 from benchmarks.replacement import NAMES, WAYS
 from benchmarks.requests import Requests, StepRequests
 from benchmarks.startup import Startup
@@ -271,6 +272,17 @@ def local_mode(result: LocalMode, known: Machine) -> str:
     return "\n\n".join([table(heading, rows), _place(result.machine, known)])
 
 
+def recoveries(result: Recoveries, known: Machine) -> str:
+    """Return the table of the time without service after a lost quorum."""
+    ratio = result.recover_seconds.median / result.vendor_seconds.median
+    rows = [
+        ["the vendor's restore, as a script", shown(result.vendor_seconds), "1"],
+        ["`recover`", shown(result.recover_seconds), f"{ratio:.2f}"],
+    ]
+    heading = ["", f"without service, s ({result.recover_seconds.runs} runs)", "ratio"]
+    return "\n\n".join([table(heading, rows), _place(result.machine, known)])
+
+
 def _place(found: Machine, known: Machine | None = None) -> str:
     """Describe when and where a result was measured. The hardware is omitted if it equals that of `known`."""
     commit = f", commit `{found.commit}`" if found.commit else ""
@@ -309,6 +321,8 @@ def blocks() -> dict[str, str]:
                 found[file.stem] = node(DeadNode.model_validate_json(text), main.machine)
             case "requests":
                 found[file.stem] = steps(Requests.model_validate_json(text), main.walks)
+            case "recovery":
+                found[file.stem] = recoveries(Recoveries.model_validate_json(text), main.machine)
             case "history":
                 found[file.stem] = history(Histories.model_validate_json(text))
             case "diagnose":

@@ -74,6 +74,7 @@ class EtcdGateway:
         self._server_name = server_name
         self._login = login
         self._tokens: dict[str, str] = {}
+        self._addresses: dict[str, str] = {}
         self._session: aiohttp.ClientSession | None = None
 
     async def close(self) -> None:
@@ -100,7 +101,13 @@ class EtcdGateway:
         if self._session is None:
             self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=self._context, limit=0))
         try:
-            url = f"https://{self._locate(replica)}:{CLIENT_PORT}/v3/{path}"
+            address = self._locate(replica)
+            if (
+                self._addresses.setdefault(replica, address) != address
+            ):  # a restored etcd hangs on an old token
+                self._addresses[replica] = address
+                self._tokens.pop(replica, None)
+            url = f"https://{address}:{CLIENT_PORT}/v3/{path}"
             limit = aiohttp.ClientTimeout(total=timeout)
             name = self._server_name.format(replica=replica)
             token = {"Authorization": self._tokens[replica]} if replica in self._tokens else {}

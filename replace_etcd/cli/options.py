@@ -20,6 +20,7 @@ from replace_etcd.cli import completion
 from replace_etcd.models.durations import EXAMPLES, parse_duration
 
 FaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang"]
+DemoFaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang", "quorum"]
 JoinAsName = Literal["auto", "learner", "voter"]
 PdbModeName = Literal["delete", "keep"]
 DrainModeName = Literal["auto", "node", "replica"]

@@ -9,12 +9,18 @@ DECLARED: dict[str, StepOptions] = {
     for name in dir(kind)
     if hasattr(getattr(kind, name), "step_options")
 }
+OF_RECOVERY = {name for kind in worker.STEPS if kind.__name__.startswith("Recovery") for name in dir(kind)}
 WAITS = {name for name, options in DECLARED.items() if options.waits}
 COMPENSATIONS = {name for name, options in DECLARED.items() if options.total is None and not options.limit}
 """The activities that only roll back or close a run."""
 REPORTING = {"append_audit_events", "send_notification"}
 JANITOR = {"find_interrupted_replacements", "take_over_record", "protect_stuck_replacement"}
 FORWARD_STEPS = (
-    set(DECLARED) - COMPENSATIONS - REPORTING - JANITOR - {"diagnose", "discover_etcd", "survey_etcd"}
+    set(DECLARED)
+    - COMPENSATIONS
+    - REPORTING
+    - JANITOR
+    - OF_RECOVERY
+    - {"diagnose", "discover_etcd", "survey_etcd"}
 )
 """The forward steps of a replacement."""

@@ -16,9 +16,9 @@ Replica = Annotated[
     typer.Option(metavar="POD|leader", help="The member to destroy.", show_default="the second, kube-etcd-1"),
 ]
 Fault = Annotated[
-    options.FaultName | None,
+    options.DemoFaultName | None,
     typer.Option(
-        help="How the member is destroyed.",
+        help="How the member is destroyed; quorum destroys two members, and recovers the cluster.",
         show_default="corrupt-wal; hang for bitnami, whose image repairs the other faults",
     ),
 ]

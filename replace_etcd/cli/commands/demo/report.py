@@ -108,7 +108,7 @@ def _checks_of_etcd(lab: LabReport) -> tuple[tuple[bool, str], ...]:
         (judgement.lost_writes == 0, f"{judgement.lost_writes} acknowledged writes are lost"),
         (not judgement.unread_members, f"the writes could not be read back from {unread}"),
         (judgement.survivor_restarts == 0, f"healthy members were restarted: {restarted}"),
-        (_has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
+        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
     )
 
 
@@ -132,7 +132,8 @@ def _checks_of_objects(lab: LabReport) -> tuple[tuple[bool, str], ...]:
     )
 
 
-def _has_all_voters(lab: LabReport) -> bool:
+def has_all_voters(lab: LabReport) -> bool:
+    """Whether the cluster consists of three healthy voters."""
     voters = [m for m in lab.members if m.started and m.healthy and not m.learner]
     return len(voters) == len(lab.members) == VOTERS
 

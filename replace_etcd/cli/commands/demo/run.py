@@ -18,12 +18,12 @@ from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
-from replace_etcd.cli.commands.demo import programs, report
+from replace_etcd.cli.commands.demo import programs, quorum, report
 from replace_etcd.cli.commands.demo.system import DemoSystem, running_system
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
 from replace_etcd.cli.exits import CliError, Exit, exit_code
 from replace_etcd.cli.follow import follow
-from replace_etcd.cli.options import DrainModeName, FaultName, LabChoice, PdbModeName
+from replace_etcd.cli.options import DemoFaultName, DrainModeName, FaultName, LabChoice, PdbModeName
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.request import ReplacementRequest
@@ -37,7 +37,7 @@ class DemoOptions:
     """The options of `replace-etcd demo`."""
 
     replica: str | None
-    fault: FaultName
+    fault: DemoFaultName
     lab: LabChoice
     pdb: PdbModeName | None
     drain: DrainModeName | None
@@ -59,12 +59,20 @@ async def run_demo(options: DemoOptions) -> int:
     async with (
         lab_errors(),
         connection.temporal_errors(),
-        running_system(lab, task_queue, narrator) as system,
+        running_system(lab, task_queue, narrator, keeps_snapshots=options.fault == "quorum") as system,
     ):
         for line in await programs.describe(lab, await system.lab.status()):
             narrator.say(line)
-        failed = await _destroy(replica, options.fault, system, narrator)
-        code = await _replace(failed, options, system, narrator)
+        if options.fault == "quorum":
+            facts = facts_of(lab)
+            failed = await _destroy(replica, "corrupt-wal", system, narrator)
+            second = next(pod for pod in facts.replicas(lab.members) if pod != failed)
+            await system.lab.destroy(second, "corrupt-db")
+            narrator.say(f"{second} is destroyed, too: corrupt-db. The quorum is lost")
+            code = await quorum.recover(facts.stateful_set, system, narrator, options.json_file)
+        else:
+            failed = await _destroy(replica, options.fault, system, narrator)
+            code = await _replace(failed, options, system, narrator)
         if options.keep:
             narrator.console.print(usage(system), markup=False, soft_wrap=True)
             await asyncio.Event().wait()

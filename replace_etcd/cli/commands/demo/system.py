@@ -72,7 +72,7 @@ class DemoSystem:
 
 @asynccontextmanager
 async def running_system(
-    options: LabOptions, task_queue: str, narrator: Narrator
+    options: LabOptions, task_queue: str, narrator: Narrator, *, keeps_snapshots: bool = False
 ) -> AsyncIterator[DemoSystem]:
     """Run Temporal, a lab and the worker for the duration of the block; the worker may not be polling yet."""
     with tempfile.TemporaryDirectory(prefix="replace-etcd-demo-") as name:
@@ -83,7 +83,8 @@ async def running_system(
                 _announced_temporal(directory, narrator),
                 running_lab(options, directory / "lab", progress=narrator.say),
             )
-            worker = worker_process(directory, temporal.address, lab.kubeconfig, task_queue)
+            settings = {"snapshot_dir": directory} if keeps_snapshots else {}
+            worker = worker_process(directory, temporal.address, lab.kubeconfig, task_queue, **settings)
             stack.push_async_callback(worker.stop)
             await worker.start()
             client = await Client.connect(
