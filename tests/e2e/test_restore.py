@@ -40,6 +40,11 @@ async def etcdctl(product: ProductHarness, pod: str, *words: str) -> str:
     return answer.stdout
 
 
+def links_in(home: Path) -> list[Path]:
+    """The links by which the local worker has read a snapshot."""
+    return list(home.glob(".local/state/replace-etcd/local/*/snapshots/recover-etcd.*"))
+
+
 @pytest.mark.needs("time")
 @pytest.mark.parametrize("kubernetes", [REAL])
 @pytest.mark.parametrize("source", [KEPT, SAVED])
@@ -69,6 +74,7 @@ async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(
             snapshot = await saved_from(product, LAST, tmp_path)
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert code == 0, said
+        assert (snapshot.is_file(), links_in(tmp_path)) == (True, [])
         members = (await product.lab.status()).members
         assert [(member.healthy, member.learner) for member in members] == [(True, False)] * 3, said
 

@@ -36,10 +36,7 @@ FLAGS = (
 )
 START = f"echo secret,ann,1 >/tmp/tokens; exec kube-apiserver {' '.join(FLAGS)}"
 API = ("kubectl", "--server=https://127.0.0.1:6443", "--insecure-skip-tls-verify", "--token=secret")
-ORDER = [
-    *(("kube-apiserver", 0), ("gke-master-etcd-maintenance", 0), ("kube-etcd", 0)),
-    *(("kube-etcd", 3), ("kube-apiserver", 1), ("gke-master-etcd-maintenance", 1)),
-]
+CLIENTS = {"kube-apiserver": 1, "gke-master-etcd-maintenance": 1}
 pytestmark = [pytest.mark.needs("namespaces", "kubernetes", "kubectl", "etcd-3.5", "time")]
 
 
@@ -93,9 +90,12 @@ def scaled(audit_log: Path) -> list[tuple[str, int]]:
     """Return each scaled workload with its replica count, in the order of the requests."""
     entries = [json.loads(line) for line in audit_log.read_text().splitlines()]
     return [
-        (entry["objectRef"]["name"], entry["requestObject"]["spec"]["replicas"])
+        (entry["objectRef"]["name"], change["value"])
         for entry in entries
-        if entry.get("objectRef", {}).get("subresource") == "scale" and "requestObject" in entry
+        if entry["verb"] == "patch" and entry.get("responseStatus", {}).get("code") == 200
+        if isinstance(entry.get("requestObject"), list)
+        for change in entry["requestObject"]
+        if (change["op"], change["path"]) == ("add", "/spec/replicas")
     ]
 
 
@@ -118,13 +118,15 @@ async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path, et
         damaged = tmp_path / "damaged.db"
         damaged.write_bytes(snapshot.read_bytes()[:-1000])
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, damaged, IMAGE)
-        assert (code, "no data was changed" in said) == (1, True), said
-        assert scaled(tmp_path / "audit.log") == ORDER, said
+        assert (code, "its data were not changed" in said) == (1, True), said
+        assert scaled(tmp_path / "audit.log") == [], said
 
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert code == 0, said
-        assert ("restart whatever caches objects" in said) is (etcd == "3.5.1"), said
-        assert scaled(tmp_path / "audit.log") == ORDER * 2, said
+        assert ("cannot raise the revision" in said) is (etcd == "3.5.1"), said
+        order = scaled(tmp_path / "audit.log")
+        assert dict(order[:2]) == dict.fromkeys(CLIENTS, 0), said
+        assert (order[2:4], dict(order[4:])) == ([("kube-etcd", 0), ("kube-etcd", 3)], CLIENTS), said
         found = await answer(kubectl, "get", "configmaps", "--namespace=default", "--output=name")
         assert "configmap/before" in found
         assert "configmap/later" not in found

@@ -6,7 +6,8 @@ import asyncio
 import os
 from pathlib import Path
 
-from lab.binaries import control_plane_folder
+from lab.binaries import control_plane_folder, temporal_program
+from tests.support.binaries import beside_python
 from tests.support.documents import ROOT
 from tests.support.product import NAMESPACE, WITHIN, ProductHarness
 
@@ -28,7 +29,8 @@ async def saved_from(product: ProductHarness, survivor: str, directory: Path) ->
 
 async def typed(product: ProductHarness, directory: Path, *words: str | Path) -> tuple[int, str]:
     """Run a command as a person would type it; return its exit code and output."""
-    path = f"{control_plane_folder()}:{os.environ['PATH']}"
+    folders = (control_plane_folder(), temporal_program().parent, Path(beside_python("replace-etcd")).parent)
+    path = os.pathsep.join([*map(str, folders), os.environ["PATH"]])
     process = await asyncio.create_subprocess_exec(
         *words,
         cwd=directory,
