@@ -27,6 +27,8 @@ copyConfigMaps: true  # update and delete the worker's copy of etcd's ConfigMap
 readLogs: null        # read pod logs
 patchPods: null       # patch pods
 readNamespaces: null  # read Namespace objects
+# The permissions for `replace-etcd recover`: scale every workload in these namespaces, and list those of all others.
+recovery: false
 
 # Settings of the worker and the API, as text (docs/settings.md, docs/api.md). Secret values belong in a Secret.
 settings: {}

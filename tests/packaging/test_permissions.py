@@ -14,8 +14,12 @@ import pytest
 import yaml
 
 from lab.binaries import control_plane_folder
+from replace_etcd.cluster import CRON_JOB, DAEMON_SET
+from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.preflight.credentials import rights as needed
 from replace_etcd.preflight.credentials.rights import Right
+from replace_etcd.recovery import target as recovery
+from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.settings import Settings
 from tests.support.documents import ROOT, page, quoted, rows, section
 from tests.support.rbac import BINDINGS, RULES, rights_of
@@ -219,3 +223,54 @@ def test_rbac_yaml_has_gained_only_what_the_upgrade_page_names() -> None:
     assert gained == set().union(*(switches("user-cluster-1")[name] for name in SINCE_0_2_0))
     new, _ = section(page("upgrade"), "From 0.2.0").split("| you installed")
     assert [quoted(row[1]) for row in rows(new)] == [[name] for name in SINCE_0_2_0]
+
+
+def recovery_rights(namespace: str, record: str = Settings().record) -> set[Right]:
+    """What the plan of a recovery checks, and what it uses to find, stop and start etcd's clients."""
+    names = {"configmaps": record + RECORD_SUFFIX}
+    checked = [
+        *recovery.RIGHTS,
+        *recovery.NEW_VOLUME_RIGHTS,
+        ("get", "", "configmaps"),
+        ("list", "", "services"),
+    ]
+    return {
+        *(
+            Right(
+                verb,
+                group,
+                kind,
+                namespace=None if kind == "persistentvolumes" else namespace,
+                name=names.get(kind, ""),
+            )
+            for verb, group, kind in checked
+        ),
+        *(
+            Right(verb, kind.group, kind.plural, namespace=namespace)
+            for kind in SCALABLE.values()
+            for verb in ("get", "patch")
+        ),
+        *(
+            Right("list", kind.group, kind.plural, namespace=where)
+            for kind in (*SCALABLE.values(), DAEMON_SET, CRON_JOB)
+            for where in (namespace, None)
+        ),
+    }
+
+
+@HELM
+def test_the_switch_for_the_recovery_adds_its_permissions_in_every_namespace() -> None:
+    values = {"namespaces": ["a"], "userClusters": ["123"], "settings": {"REPLACE_ETCD_RECORD": "lock"}}
+    before, after = (granted(objects_of(helm(values | more))) for more in ({}, {"recovery": True}))
+    assert after == before | recovery_rights("a", "lock") | recovery_rights("123", "lock")
+
+
+@KUSTOMIZE
+def test_the_folders_for_the_recovery_add_its_permissions(tmp_path: Path) -> None:
+    (tmp_path / "etcd").mkdir()
+    own = ["../deploy/kubernetes/namespace", "../deploy/kubernetes/recovery/namespace"]
+    (tmp_path / "etcd/kustomization.yaml").write_text(json.dumps({"namespace": ETCD, "resources": own}))
+    objects = kustomize(
+        tmp_path, resources=["deploy/kubernetes", "deploy/kubernetes/recovery/cluster", "etcd"]
+    )
+    assert granted(objects) == required().union(*SWITCHES.values(), recovery_rights(ETCD)) - SWITCHES[OPT_IN]

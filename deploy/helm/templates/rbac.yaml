@@ -65,3 +65,17 @@
     {{- end }}
   {{- end }}
 {{- end }}
+
+{{- /* The recovery from a lost quorum, which has to be asked for. */}}
+{{- if .Values.recovery }}
+  {{- range splitList "\n---\n" (.Files.Get "kubernetes/recovery/cluster/rbac.yaml") }}
+    {{- include "replace-etcd.granted" (list $ (fromYaml .)) }}
+  {{- end }}
+  {{- range $name := splitList "," (include "replace-etcd.namespaces" $) }}
+    {{- range splitList "\n---\n" ($.Files.Get "kubernetes/recovery/namespace/rbac.yaml") }}
+      {{- $object := fromYaml (replace "[kube-etcd-replacement" (printf "[%s" $record) .) }}
+      {{- $_ := set $object.metadata "namespace" $name }}
+      {{- include "replace-etcd.granted" (list $ $object) }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,42 @@
+# What a recovery needs in the namespace of an etcd, beyond the permissions of a replacement.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: replace-etcd-recovery
+  labels: {replace-etcd/optional: recovery}
+rules:
+  # The record of a recovery.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [kube-etcd-replacement-recovery]
+    verbs: [get, update, delete]
+  # Find etcd's clients, and scale them and etcd to 0 and back.
+  - apiGroups: [apps]
+    resources: [deployments, statefulsets]
+    verbs: [get, list, patch]
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    verbs: [list]
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+  # Hand the members' pods, which the worker starts all at once, to their StatefulSet.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]
+  # A new claim for a member whose node or claim is lost. That also needs the permissions of the switch new-volumes.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: replace-etcd-recovery
+  labels: {replace-etcd/optional: recovery}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-recovery}
+subjects:
+  - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
