@@ -300,8 +300,8 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
                 break
             narrator.say("a step's time limit passed while the run was suspended; beginning again")
             await session.stop_worker()
-        # An old snapshot may be the source of the next attempt to recover.
-        if not is_recovery and (removed := await session.remove_old_snapshots()):
+        # After any other outcome the quorum may be lost, and an old snapshot may be needed to recover.
+        if ending.outcome is Outcome.REPLACED and (removed := await session.remove_old_snapshots()):
             narrator.say(f"removed {len(removed)} old files from {session.state.snapshots}")
         is_fleet = described.workflow_type == WORKFLOW_TYPE
         run = (
