@@ -25,7 +25,8 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
 
-NO_QUORUM = "a member cannot be replaced without a quorum; to restore the cluster, see docs/restore.md"
+NO_QUORUM = "a member cannot be replaced without a quorum"
+RECOVER = "If no failed member can be brought back, recover the cluster (docs/restore.md)"
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
 """A member that has failed for one of these causes would not return to a quorum with a new certificate."""
@@ -194,13 +195,20 @@ def _without_majority(evidence: Evidence, following: Mapping[str, MemberStatus])
         return EtcdDiagnosis(cure=Cure.UNKNOWN, summary=summary, failed=failed)
     lost = f"No majority of the {_number(total)} members follows one leader: the quorum is lost."
     repairs = [f"{member.pod}: {member.way_out.sentence}" for member in failed if member.way_out]
-    way_out = WayOut(sentence=NO_QUORUM)
+    first = NO_QUORUM
     if repairs and total - len(failed) + len(repairs) >= needed:
-        way_out = WayOut(
-            sentence=f"the data may be intact, so try this before a restore. {'. '.join(repairs)}"
-        )
+        first = f"the data may be intact, so try this before a restore. {'. '.join(repairs)}"
+    way_out = recover_instead(evidence.stateful_set, f"{first}. {RECOVER}")
     return EtcdDiagnosis(
         cure=Cure.RESTORE, summary=" ".join([lost, *_sentences(failed)]), failed=failed, way_out=way_out
+    )
+
+
+def recover_instead(stateful_set: Object, sentence: str = f"{NO_QUORUM}. {RECOVER}") -> WayOut:
+    """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    return WayOut(
+        sentence=sentence, commands=[f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"]
     )
 
 

@@ -3,9 +3,11 @@
 from itertools import count
 
 from replace_etcd.cluster import CLAIM, CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
+from replace_etcd.diagnosis.judge import recover_instead
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
+from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, stateful_set_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.ordinals import first_pod
@@ -37,7 +39,6 @@ from replace_etcd.kubernetes.shapes.user_cluster import unclear_conditions, work
 from replace_etcd.kubernetes.shapes.variables import in_template
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.etcd_access import NO_QUORUM
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.credentials.root_identity import check_client_secret
 from replace_etcd.preflight.members.resume import check_record
@@ -118,9 +119,20 @@ def _settle_checks_of_vendor(state: PreflightState) -> None:
 async def _refuse_too_few(state: PreflightState, why: str) -> None:
     """Refuse a StatefulSet with too few replicas. If it was scaled down, the remedy is to scale it up again."""
     name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
+    if size_of(state.stateful_set) != replicas:
+        evidence = f"a recovery has stopped {state.namespace}/{name}"
+        sentence = (
+            "do not scale it up, because its volumes may belong to different clusters; finish the recovery"
+        )
+        state.findings.refuse(
+            "StatefulSet", evidence, recover_instead(state.stateful_set, sentence), fatal=True
+        )
+        return
     claims = await _claims_without_pod(state)
     if not claims:
-        state.findings.refuse("StatefulSet", f"{state.namespace}/{name}: {why}", NO_QUORUM, fatal=True)
+        state.findings.refuse(
+            "StatefulSet", f"{state.namespace}/{name}: {why}", recover_instead(state.stateful_set), fatal=True
+        )
         return
     evidence = (
         f"{state.namespace}/{name} was scaled down to {replicas}: no pod uses the data in {', '.join(claims)}"

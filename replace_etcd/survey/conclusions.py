@@ -78,9 +78,7 @@ def forecast_replacement(
     failed, unknown = _count(members, Health.FAILED), _count(members, Health.UNKNOWN)
     voters, pods = len(members), ", ".join(other_revision)
     have_failed = f"{failed} of {voters} members have failed"
-    too_few = (
-        f"{have_failed}, {quorum(voters)} are needed for a quorum: recover a failed member, or restore etcd"
-    )
+    too_few = f"{have_failed}, {quorum(voters)} are needed for a quorum: bring a failed member back, or recover etcd"
     changed = f"a rollout or a replacement is not finished: the template has changed since {pods} started"
     cure, way_out = (diagnosis.cure, str(diagnosis.way_out or "")) if diagnosis else (None, "")
     is_lost = cure is Cure.RESTORE if diagnosis else tolerance(voters, voters - failed) < 0

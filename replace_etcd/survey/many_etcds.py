@@ -14,7 +14,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.collect import collect_member, now_of
 from replace_etcd.diagnosis.evidence import Evidence, Logs, MemberEvidence, NodeEvidence
 from replace_etcd.diagnosis.expiry import says_expired
-from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.judge import diagnose, recover_instead
 from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.errors import ClusterError, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
@@ -124,6 +124,8 @@ class EtcdSurvey:
         replacement, why = forecast_replacement(members, etcd.why_not, other_revision, diagnosis)
         if replacement is Replacement.POSSIBLE and etcd.provided_that:
             why = f"if {etcd.provided_that}"
+        elif replacement is Replacement.RESTORE:
+            why = str(recover_instead(stateful_set, why))
         surveyed = SurveyedEtcd(
             namespace=etcd.namespace,
             name=etcd.name,

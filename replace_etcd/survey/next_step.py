@@ -1,5 +1,6 @@
 """Chooses what a person does next about an etcd cluster that is not known to be healthy. Does no I/O."""
 
+from replace_etcd.diagnosis.judge import NO_QUORUM
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Problem
 from replace_etcd.models.record import Record
@@ -22,13 +23,15 @@ def next_step(found: ExaminedEtcd, record: Record | None, *, has_neighbours: boo
     where = f"--user-cluster {surveyed.namespace}"
     which = f"{where} --stateful-set {surveyed.name}" if has_neighbours else where
     again, plan = f"replace-etcd diagnose {where}", f"replace-etcd plan {which}"
+    if (
+        diagnosis and diagnosis.cure is Cure.RESTORE
+    ):  # no replacement can continue, and the recovery checks for one
+        return after_lost_quorum(diagnosis, where)
     if record is not None:  # any other advice could disturb the replacement
         sentence = f"the replacement of {record.replica} has not finished; see where it stands"
         return WayOut(sentence=sentence, commands=[f"replace-etcd status {where}"])
     if diagnosis is None or diagnosis.cure in (Cure.NONE_NEEDED, Cure.UNKNOWN):
         return WayOut(sentence=f"{_way_to_ask(found)}; then diagnose again", commands=[again])
-    if diagnosis.cure is Cure.RESTORE:
-        return after_lost_quorum(diagnosis, where)
     if surveyed.replacement is Replacement.POSSIBLE:
         return WayOut(sentence=f"replace {diagnosis.failed[0].pod}", commands=[f"replace-etcd start {which}"])
     advice = diagnosis.way_out
@@ -49,8 +52,11 @@ def next_step(found: ExaminedEtcd, record: Record | None, *, has_neighbours: boo
 
 def after_lost_quorum(diagnosis: EtcdDiagnosis, where: str) -> WayOut:
     """Return the next step for a cluster without a quorum. `where` is the option that names its namespace."""
-    sentence = f"{diagnosis.way_out}. Save the evidence before anything is restarted"
-    return WayOut(sentence=sentence, commands=[f"replace-etcd diagnose {where} --report etcd-report.json"])
+    advice = diagnosis.way_out or WayOut(sentence=NO_QUORUM)
+    return WayOut(
+        sentence=f"{advice.sentence}. Save the evidence before anything is restarted",
+        commands=[f"replace-etcd diagnose {where} --report etcd-report.json", *advice.commands],
+    )
 
 
 def _way_to_ask(found: ExaminedEtcd) -> str:

@@ -76,7 +76,8 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
 
         await backend.lab.destroy(REPLICAS[2], "corrupt-wal")
         etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "restore")
-        (command,) = etcd["next"]["commands"]
+        command, recover = etcd["next"]["commands"]
+        assert recover == f"replace-etcd recover --user-cluster {NAMESPACE} --stateful-set kube-etcd"
         await paste([f"cd {tmp_path}; {command}; [ $? = 1 ]"], kubeconfig, tmp_path)
         (reported,) = json.loads((tmp_path / "etcd-report.json").read_text())["etcds"]
         assert "crc mismatch" in str(reported["evidence"]["members"][1])

@@ -9,7 +9,6 @@ from datetime import datetime
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from temporalio.client import Client, WorkflowExecution
 from temporalio.common import SearchAttributeKey
 
@@ -19,6 +18,7 @@ from replace_etcd.cli.exits import Exit, async_command
 from replace_etcd.cli.options import Text
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.replacements import print_list
+from replace_etcd.cli.render.text import new_console
 from replace_etcd.models import recovery
 from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal import replacements
@@ -89,7 +89,7 @@ async def list_replacements(
     if as_json:
         json_output.print_json([*map(json_output.listed_run, runs, people)])
     else:
-        print_list(Console(highlight=False), runs, filtered=filters != Filters())
+        print_list(new_console(), runs, filtered=filters != Filters())
     return Exit.OK
 
 

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.judge import NO_QUORUM as NO_QUORUM  # noqa: PLC0414 - other checks give this advice, too
+from replace_etcd.diagnosis.judge import NO_QUORUM, RECOVER, recover_instead
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
@@ -173,7 +173,10 @@ async def require_majority(state: PreflightState, health: ClusterHealth) -> bool
         evidence = f"{answering + len(health.denied)} of {voters} members answer, so the quorum is lost"
         evidence += f"; no answer from {down.why_silent or 'the missing pods'}"
         state.findings.refuse(
-            "exactly one failed member", evidence, diagnosis.way_out or NO_QUORUM, fatal=True
+            "exactly one failed member",
+            evidence,
+            diagnosis.way_out or recover_instead(state.stateful_set),
+            fatal=True,
         )
     elif not_asked:
         said = list(dict.fromkeys(not_asked.values()))
@@ -207,7 +210,8 @@ def refuse_without_leader(state: PreflightState, health: ClusterHealth) -> None:
         " read; either the leader election is failing, or an added member has not started and counts toward the"
         " quorum"
     )
-    state.findings.refuse("leader", evidence, f"start the member that is missing; {NO_QUORUM}", fatal=True)
+    sentence = f"start the member that is missing; {NO_QUORUM}. {RECOVER}"
+    state.findings.refuse("leader", evidence, recover_instead(state.stateful_set, sentence), fatal=True)
 
 
 def _is_down(state: PreflightState, pod: str, answer: CommandOutcome[MemberStatus]) -> bool:

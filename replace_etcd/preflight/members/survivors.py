@@ -1,5 +1,6 @@
 """Preflight: checks that the survivors keep the quorum without the failed member, and that they have the same data."""
 
+from replace_etcd.diagnosis.judge import NO_QUORUM
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in, error_message
@@ -8,7 +9,6 @@ from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.etcd_access import NO_QUORUM
 from replace_etcd.preflight.credentials.root_identity import ASK_FOR_SECRET, plan_client_pod
 from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.state import PreflightState
@@ -57,7 +57,7 @@ def _check_quorum(state: PreflightState) -> None:
         else "one more failure would lose the quorum"
     )
     evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
-    state.findings.judge("quorum", spare >= 0, evidence, NO_QUORUM)
+    state.findings.judge("quorum", spare >= 0, evidence, f"{NO_QUORUM}; bring a failed member back first")
 
 
 def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:

@@ -538,7 +538,9 @@ async def test_healthy_named_replica_lost_quorum_and_healthy_cluster_are_refused
     etcd = ScriptedEtcd()
     assert "the named replica" in refused(await run_checks(etcd, failed_replica="kube-etcd-2"))
     etcd.members[2].answers = False
-    assert "the quorum is lost" in refused(await run_checks(etcd))["exactly one failed member"]
+    checks = await run_checks(etcd)
+    assert "the quorum is lost" in refused(checks)["exactly one failed member"]
+    assert checks["exactly one failed member"].commands[0].startswith("replace-etcd recover --user-cluster ")
     etcd.members[1].answers = etcd.members[2].answers = True
     checks = await run_checks(etcd)
     assert "failed: none" in refused(checks)["exactly one failed member"]

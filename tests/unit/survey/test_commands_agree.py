@@ -205,7 +205,15 @@ async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str
         assert (survey.replacement, reason in survey.why) == (
             (Replacement.REFUSED, True) if has_quorum else (Replacement.RESTORE, False)
         )
+        assert (": replace-etcd recover --user-cluster " in survey.why) is not has_quorum
     assert product == "kubeception" or not OF_GKE.findall(repr(found))
+
+
+async def test_plan_does_not_advise_scaling_up_what_a_recovery_has_stopped() -> None:
+    made = copy.deepcopy(next(iter(ACCEPTED.values())))
+    made["spec"]["replicas"] = 0
+    made["metadata"]["annotations"] = {"replace-etcd/replicas-before-restore": "3"}
+    assert "a recovery has stopped" in evidence((await answers_of(AdminCluster(made))).plan, Verdict.REFUSE)
 
 
 def changed(made: Object, volume: Object | None = None, **pod_spec: Any) -> Object:
