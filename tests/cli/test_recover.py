@@ -6,9 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from replace_etcd.cli.procedures import PROCEDURES, Changes
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.result import Progress
 from replace_etcd.temporal import replacements
 from tests.support.local_mode import person
 from tests.support.scripted_recovery import DELETE, asked, script_recovery
@@ -125,3 +128,14 @@ async def test_a_user_cluster_names_its_recovery_before_its_held_replacement(
 async def test_bad_input_starts_nothing(terminal, user_cluster, words, said):
     answer = await terminal("recover", user_cluster, *words)
     assert (answer.code, said in answer.err) == (2, True), answer.err
+
+
+def test_ctrl_c_offers_a_rollback_only_before_the_switch():
+    standing = PROCEDURES["RecoverEtcd"].standing
+    assert [
+        phase for phase in IRREVERSIBLE if standing(phase, None).changes is not Changes.IRREVERSIBLE
+    ] == []
+    assert standing(Phase.STOPPING, None).changes is Changes.REVERSIBLE
+    assert standing(Phase.HELD, None).changes is Changes.IRREVERSIBLE
+    about_a_node = Progress(phase=Phase.HELD, choices=["confirm_node_down", "abort"])
+    assert standing(Phase.HELD, about_a_node).changes is Changes.NONE
