@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from replace_etcd.cli import common_options, completion, connection, invocation, requests
-from replace_etcd.cli.app import COMMANDS, app, kubectl_app
+from replace_etcd.cli.app import COMMANDS, _LazyCommands, app, kubectl_app
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.options import parse_time
 
@@ -39,16 +39,27 @@ def run(line):
     return CliRunner().invoke(program, shlex.split(words))
 
 
-@pytest.fixture
-def received(monkeypatch):
-    """Run a command line, and return the parameters that reach the command's own function."""
-
-    seen, real = {}, common_options.with_common_options
+@pytest.fixture(scope="module")
+def recorders():
+    """Commands that only record their parameters. Each is built once: that takes longer than to run it."""
+    seen, complete, build = {}, common_options.with_common_options, _LazyCommands.__getitem__
 
     def with_recorder(command, **more):
-        return real(functools.wraps(command)(lambda **given: seen.update(given)), **more)
+        return complete(functools.wraps(command)(lambda **given: seen.update(given)), **more)
 
-    monkeypatch.setattr(common_options, "with_common_options", with_recorder)
+    @functools.cache
+    def recorder(name, _program):
+        with mock.patch.object(common_options, "with_common_options", with_recorder):
+            return build(_LazyCommands(), name)
+
+    return seen, lambda _, name: recorder(name, invocation.program())
+
+
+@pytest.fixture
+def received(recorders, monkeypatch):
+    """Run a command line, and return the parameters that reach the command's own function."""
+    seen, look_up = recorders
+    monkeypatch.setattr(_LazyCommands, "__getitem__", look_up)
 
     def receive(line):
         seen.clear()
