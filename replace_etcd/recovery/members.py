@@ -100,13 +100,16 @@ async def _place(state: PreflightState, member: RecoveryMember, ready: list[Obje
         raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
     name = claim["spec"].get("volumeName", "")
     volume = await cluster.get(VOLUME, name) if name else None
-    if volume and not lost and not any(volume_fits(volume, node) for node in ready):
+    places = [node["metadata"]["name"] for node in ready if volume and volume_fits(volume, node)]
+    if volume and not lost and not places:
         lost = node_of_volume(volume, claim) or f"the node of {name}"
     if lost:
         kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
         return await _on_lost_node(state, kept, lost)
     is_exclusive = bool(member.node) and "ReadWriteOncePod" in claim["spec"]["accessModes"]
-    return member.model_copy(update={"is_exclusive": is_exclusive})
+    # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
+    node = member.node or (places[0] if len(places) == 1 else "")
+    return member.model_copy(update={"is_exclusive": is_exclusive, "node": node})
 
 
 async def _on_lost_node(state: PreflightState, member: RecoveryMember, node: str) -> RecoveryMember:

@@ -180,7 +180,7 @@ async def test_cluster_with_a_quorum_is_not_restored(product):
 async def test_file_with_an_alarm_is_restored_then_undone_and_the_old_data_deleted(product):
     pods, before = await cluster(product)
     await product.lab.stop_traffic()
-    await product.lab.call_etcd(pods[0], "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
+    await product.lab.call_etcd(pods[0], "maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
     await product.backend.etcdctl("snapshot", "save", "/var/lib/etcd/saved.db")
     file = product.directory / "snapshots" / "saved.db"
     file.write_bytes(bytes.fromhex(await product.backend.on_volume("od -An -v -tx1 saved.db", pods[0])))
