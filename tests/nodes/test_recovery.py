@@ -11,6 +11,7 @@ from lab.real_nodes.models import Reset
 from replace_etcd.models.recovery import Reading
 from replace_etcd.recovery.choice import BUMP
 from tests.nodes.chart import PODS, Chart
+from tests.nodes.hosted_api_server import HostedApiServer, publish_image
 from tests.support.backends.real_nodes import (
     etcd_of,
     eventually,
@@ -223,6 +224,31 @@ async def test_chart_with_a_hook_that_removes_members(product):
         assert (await chart.etcdctl(pod, "get", "key")).split() == ["key", "kept"]
         assert await chart.kubectl("exec", pod, "--", "cat", "/disk/db/member_id") == f"{member_id}\n"
     assert await chart.spec() == chart.before
+
+
+async def test_watchers_of_a_real_api_server_go_on(product):
+    """The file is older than what the watchers have seen: without a revision bump they would wait in the future."""
+    chart = await Chart(product).install(has_scripts=False)
+    await publish_image(product)
+    stopped, running = HostedApiServer(chart, "stopped"), HostedApiServer(chart, "running")
+    await stopped.start("Deployment")
+    await running.start("Pod")
+    await stopped.watch()
+    await running.watch()
+    await chart.etcdctl(PODS[2], "snapshot", "save", "/disk/saved.db")
+    saved = await chart.kubectl("exec", PODS[2], "--", "od", "-An", "-v", "-tx1", "/disk/saved.db")
+    (product.directory / "snapshots" / "vault.db").write_bytes(bytes.fromhex(saved))
+    await stopped.create_config_maps(5)
+    for pod in PODS[:2]:
+        await chart.damage("corrupt-db", pod)
+
+    result = await recover(product, "vault", "vault", from_snapshot="vault.db")
+    assert result.outcome == "recovered", result.reason
+    assert [str(client) for client in result.plan.recovery.clients] == ["Deployment vault/stopped"]
+    assert [await stopped.change(), await running.change()] == ["Succeeded", "Succeeded"]
+    assert [await server.cached_config_maps() for server in (stopped, running)] == [
+        ["running", "stopped"]
+    ] * 2
 
 
 async def test_failure_before_the_switch_puts_everything_back(product):
