@@ -4,6 +4,9 @@ The activity's heartbeat lists the receivers that are done, so that a retry skip
 worker's settings, and never enter a workflow history.
 """
 
+import shlex
+from urllib.parse import quote
+
 from temporalio import activity
 from temporalio.exceptions import ApplicationError
 
@@ -11,6 +14,7 @@ from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.step import HOUR, report_progress, step
+from replace_etcd.temporal.answer_commands import answers_of, command
 from replace_etcd.toolbox import Toolbox
 
 TAKEN = "told: "  # a stable heartbeat format: the next attempt may run in another release
@@ -33,7 +37,7 @@ class NotificationActivities:
         done = _done_before()
         if done:  # repeated, so that the next attempt sees these receivers too
             report_progress(TAKEN + ", ".join(done))
-        notice = await self._with_requester(input.notice)
+        notice = self._with_next_steps(await self._with_requester(input.notice))
         delivery = await self._tools.messenger.send(
             notice, but=[each.partition(GIVEN_UP)[0] for each in done]
         )
@@ -45,6 +49,14 @@ class NotificationActivities:
         if again := {name: why for name, why in delivery.refused.items() if name not in final}:
             raise ApplicationError("; ".join(f"{name}: {why}" for name, why in again.items()))
         return StepResult(note=_note(done))
+
+    def _with_next_steps(self, notice: Notice) -> Notice:
+        """Fill in the link to the run's page, and the commands with which a person goes on."""
+        pages, known = self._tools.settings.notify_link_url.rstrip("/"), answers_of(notice.workflow_id)
+        answers = [command(choice, notice.workflow_id) for choice in notice.choices if choice in known]
+        link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
+        show = shlex.join(["replace-etcd", "status", notice.workflow_id])
+        return notice.model_copy(update={"link": link, "commands": answers or [show]})
 
     async def _with_requester(self, notice: Notice) -> Notice:
         """Fill in the requester from Temporal. It is missing if the request names nobody, and in a janitor's notice."""

@@ -137,6 +137,11 @@ class Settings(BaseSettings):
         default=None, description="integration key of PagerDuty's Events API v2"
     )
     notify_pagerduty_url: str = "https://events.pagerduty.com/v2/enqueue"
+    notify_link_url: str = Field(
+        default="",
+        pattern=r"^(https?://[^\s<>|]+)?$",
+        description="address at which people reach the HTTP API; each notification then links to the run's page",
+    )
     notify_seconds: Seconds = Field(
         default=10.0, gt=0, description="timeout for sending a notification to one receiver"
     )

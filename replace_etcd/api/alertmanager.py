@@ -1,4 +1,4 @@
-"""Alerts from Prometheus's Alertmanager (webhook_config, payload version 4).
+"""Alerts from Prometheus's Alertmanager (webhook_config), and from senders of its format, such as Grafana.
 
 Alertmanager drops a notification that gets a 4xx response, and sends it again after a 5xx. So a group may have any
 number of alerts, and the API responds with 503 if it could not handle all of them in time.
@@ -10,12 +10,13 @@ import hashlib
 import json
 import time
 from collections.abc import Hashable
+from copy import copy
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Literal
+from typing import Annotated, Any, Literal
 
 from fastapi.exceptions import RequestValidationError
-from pydantic import Field, ValidationError
+from pydantic import ConfigDict, Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
 from replace_etcd.api import alerts
 from replace_etcd.api.alert_repetitions import MAX_USER_CLUSTERS, result_cache_of
@@ -32,15 +33,29 @@ USER_CLUSTERS_AT_ONCE = 2  # more would wait for the audit database, which takes
 TIME_LIMIT_FRACTION = 0.9  # of a request's time limit; remaining alerts are left to the next notification
 
 
+def _empty_if_unusable(empty: object) -> WrapValidator:
+    """For a field that only describes an alert: senders differ in it, and none is refused for it."""
+
+    def validate(value: object, handler: ValidatorFunctionWrapHandler) -> Any:
+        try:
+            return handler(value)
+        except ValidationError:
+            return copy(empty)
+
+    return WrapValidator(validate)
+
+
 class FiredAlert(Message):
     """One alert of a group."""
 
+    model_config = ConfigDict(coerce_numbers_to_str=True)
+
     status: Literal["firing", "resolved"]
     labels: dict[str, str]
-    annotations: dict[str, str] = {}
+    annotations: Annotated[dict[str, str], _empty_if_unusable({})] = {}
     starts_at: str = Field(alias="startsAt", max_length=64)
-    ends_at: str = Field(default="", alias="endsAt", max_length=64)
-    fingerprint: str = Field(default="", max_length=64)
+    ends_at: Annotated[str, Field(max_length=64), _empty_if_unusable("")] = Field(default="", alias="endsAt")
+    fingerprint: Annotated[str, Field(max_length=64), _empty_if_unusable("")] = ""
 
     @property
     def identity(self) -> str:
@@ -54,9 +69,9 @@ class FiredAlert(Message):
 class AlertGroup(Message):
     """A notification: the alerts of one group."""
 
-    version: Literal["4"]
+    version: Annotated[str, _empty_if_unusable("")] = Field(default="", description="ignored")
     alerts: list[FiredAlert]
-    truncated_alerts: int = Field(default=0, alias="truncatedAlerts")
+    truncated_alerts: Annotated[int, _empty_if_unusable(0)] = Field(default=0, alias="truncatedAlerts")
 
 
 class AlertResults(Message):

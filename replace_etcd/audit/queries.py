@@ -26,6 +26,7 @@ from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 
 LARGEST_PAGE = 500
+MOST_MATCHES = 10
 first = events.alias("first")
 """The first event of each run."""
 
@@ -49,14 +50,26 @@ def page_of(connection: Connection, filters: Filters, limit: int, cursor: str | 
 
 
 def find_run(connection: Connection, names: Sequence[str]) -> str | None:
-    """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`."""
+    """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`.
+
+    An id begins with the time, so a plan and the replacement after it share eight characters: the replacement wins.
+    """
     for name in names:
         newest = _newest_first(first.c.workflow_id == name).limit(1)
         if found := connection.execute(newest).scalar():
             return str(found)
-    beginning = _newest_first(first.c.run_id.startswith(names[0], autoescape=True)).limit(2)
-    runs = connection.execute(beginning).scalars().all() if names[0] else []
-    return str(runs[0]) if len(runs) == 1 else None
+    runs = runs_beginning_with(connection, names[0])
+    if len(runs) > 1:
+        runs = runs_beginning_with(connection, names[0], ~_is_plan())
+    return runs[0] if len(runs) == 1 else None
+
+
+def runs_beginning_with(connection: Connection, prefix: str, *conditions: ColumnElement[bool]) -> list[str]:
+    """The ids of the newest runs that have this prefix, in any case."""
+    query = _newest_first(first.c.run_id.istartswith(prefix, autoescape=True), *conditions).limit(
+        MOST_MATCHES
+    )
+    return [str(each) for each in connection.execute(query).scalars()] if prefix else []
 
 
 def unfinished(connection: Connection, before: datetime) -> list[ReplacementView]:
@@ -111,8 +124,15 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
         yield _has(events.c.kind.in_(OF_PEOPLE), _names(filters.person))
     if filters.outcome is not None:
         yield _last_outcome() == filters.outcome.value
-    elif not filters.plans:
-        yield func.coalesce(_last_outcome(), "") != Outcome.PLANNED.value
+    if not filters.plans and filters.outcome is not Outcome.PLANNED:
+        yield ~_is_plan()
+
+
+def _is_plan() -> ColumnElement[bool]:
+    """The SQL condition that the run is a dry run, whatever its outcome. Quotes in free text are escaped."""
+    is_request = events.c.kind.in_((EventKind.STARTED, EventKind.REQUESTED))
+    is_dry_run = is_request & events.c.body.contains('"dry_run":true', autoescape=True)
+    return _has(is_dry_run | (events.c.outcome == Outcome.PLANNED.value))
 
 
 def _has(*conditions: ColumnElement[bool]) -> ColumnElement[bool]:

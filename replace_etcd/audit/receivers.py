@@ -15,7 +15,9 @@ from typing import Any, Self
 import aiohttp
 
 from replace_etcd.audit.log import DeliveryResult
-from replace_etcd.models.notice import Notice, WaitReason, sentence
+from replace_etcd.kubernetes.client.proxies import proxy_for
+from replace_etcd.kubernetes.client.sessions import create_session
+from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings
 
@@ -29,6 +31,8 @@ SEVERITIES = {
     Outcome.ROLLED_BACK: "error",
     Outcome.REFUSED: "warning",
 }
+OWN_ALERT = (WaitReason.HELD, Outcome.ROLLED_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
+"""PagerDuty does not page again for an alert that somebody has acknowledged, so each of these has a key of its own."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +42,8 @@ class Receiver:
     name: str
     url: str
     write: Callable[[Notice], tuple[bytes, Headers]]
+    write_more: Callable[[Notice], list[tuple[bytes, Headers]]] = lambda _: []
+    """Further requests for the same notice."""
 
 
 class Receivers:
@@ -65,6 +71,7 @@ class Receivers:
                     "pagerduty",
                     settings.notify_pagerduty_url,
                     lambda notice: _json(pagerduty(notice, routing_key)),
+                    lambda notice: [_json(event) for event in _further_resolutions(notice, routing_key)],
                 )
             )
         return cls(found, seconds=settings.notify_seconds) if found else None
@@ -72,9 +79,7 @@ class Receivers:
     async def send(self, notice: Notice, *, but: Collection[str]) -> DeliveryResult:
         """Send the notice concurrently to all receivers except those named in `but`."""
         receivers = [receiver for receiver in self._receivers if receiver.name not in but]
-        timeout = aiohttp.ClientTimeout(total=self._seconds)
-        async with aiohttp.ClientSession(timeout=timeout) as session:
-            problems = await asyncio.gather(*(_post(session, receiver, notice) for receiver in receivers))
+        problems = await asyncio.gather(*(_deliver(each, notice, self._seconds) for each in receivers))
         results = dict(zip((receiver.name for receiver in receivers), problems, strict=True))
         return DeliveryResult(
             taken=[name for name, problem in results.items() if not problem],
@@ -82,17 +87,25 @@ class Receivers:
         )
 
 
-async def _post(session: aiohttp.ClientSession, receiver: Receiver, notice: Notice) -> str:
+async def _deliver(receiver: Receiver, notice: Notice, seconds: float) -> str:
     """Post the notice to one receiver; return the error, or an empty string if the receiver accepted it."""
-    body, headers = receiver.write(notice)
-    headers |= {"Content-Type": "application/json", "User-Agent": "replace-etcd"}
+    common = {"Content-Type": "application/json", "User-Agent": "replace-etcd"}
     try:
-        async with session.post(receiver.url, data=body, headers=headers, allow_redirects=False) as answer:
-            return "" if answer.status < 300 else f"HTTP status {answer.status}"
+        async with (
+            asyncio.timeout(seconds),
+            create_session(proxy_for(receiver.url), headers=common) as session,
+        ):
+            for body, headers in (receiver.write(notice), *receiver.write_more(notice)):
+                async with session.post(
+                    receiver.url, data=body, headers=headers, allow_redirects=False
+                ) as answer:
+                    if answer.status >= 300:
+                        return f"HTTP status {answer.status}"
     except TimeoutError:
         return "does not answer in time"
     except (aiohttp.ClientError, ValueError, OSError) as error:
         return f"cannot be reached ({type(error).__name__})"
+    return ""
 
 
 def signed(body: bytes, delivery: str, secret: bytes | None, now: int | None = None) -> tuple[bytes, Headers]:
@@ -107,13 +120,13 @@ def signed(body: bytes, delivery: str, secret: bytes | None, now: int | None = N
 
 def chat(notice: Notice) -> tuple[bytes, Headers]:
     """Format a notice for Slack's incoming webhooks, with Slack's three control characters escaped."""
-    text = sentence(notice).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    text = paragraphs(notice).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return _json({"text": text})
 
 
 def pagerduty(notice: Notice, routing_key: str) -> dict[str, Any]:
-    """An event of PagerDuty's Events API v2; each replacement has one alert, which a good outcome resolves."""
-    dedup = {"routing_key": routing_key, "dedup_key": f"replace-etcd/{notice.workflow_id}"}
+    """An event of PagerDuty's Events API v2: it triggers an alert, or resolves one after a good outcome."""
+    dedup = {"routing_key": routing_key, "dedup_key": _dedup_key(notice.workflow_id, notice.event)}
     if notice.has_ended_well:
         return dedup | {"event_action": "resolve"}
     payload = {
@@ -126,7 +139,18 @@ def pagerduty(notice: Notice, routing_key: str) -> dict[str, Any]:
         "class": notice.event.value,
         "custom_details": json.loads(_plain(notice)),
     }
-    return dedup | {"event_action": "trigger", "client": "replace-etcd", "payload": payload}
+    links = {"links": [{"href": notice.link, "text": "The run's page"}]} if notice.link else {}
+    return dedup | {"event_action": "trigger", "client": "replace-etcd", "payload": payload} | links
+
+
+def _dedup_key(workflow_id: str, event: WaitReason | Outcome) -> str:
+    return f"replace-etcd/{workflow_id}" + (f"/{event.value}" if event in OWN_ALERT else "")
+
+
+def _further_resolutions(notice: Notice, routing_key: str) -> list[dict[str, Any]]:
+    """A good outcome resolves every alert of the user cluster; PagerDuty ignores a key that has no open alert."""
+    keys = [_dedup_key(notice.workflow_id, event) for event in OWN_ALERT if notice.has_ended_well]
+    return [pagerduty(notice, routing_key) | {"dedup_key": key} for key in keys]
 
 
 def _plain(notice: Notice) -> bytes:

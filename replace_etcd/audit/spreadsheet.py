@@ -13,7 +13,8 @@ from replace_etcd.audit.views import ReplacementView
 BEGINS_A_FORMULA = re.compile(r"""(^|[,;|\t\r\n"'])(?=\s*[=+\-@\uff1d\uff0b\uff0d\uff20])""")
 BYTE_ORDER_MARK = "\ufeff"
 """Excel reads a CSV file as UTF-8 only if the file begins with this mark."""
-COLUMNS = (*(name for name in ReplacementView.model_fields if name != "action"), "took_seconds", "action")
+ADDED = ("action", "request_reason")
+COLUMNS = (*(name for name in ReplacementView.model_fields if name not in ADDED), "took_seconds", *ADDED)
 """Released columns keep their positions."""
 
 

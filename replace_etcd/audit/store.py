@@ -92,6 +92,11 @@ class AuditStore:
         with self._read() as connection:
             return queries.find_run(connection, names)
 
+    def runs_beginning_with(self, prefix: str) -> list[str]:
+        """The ids of the newest runs that have this prefix."""
+        with self._read() as connection:
+            return queries.runs_beginning_with(connection, prefix)
+
     def rows(self, run_id: str) -> Sequence[chain.Row]:
         """The events of one run as they are stored, with their hashes."""
         with self._read() as connection:

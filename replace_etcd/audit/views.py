@@ -60,6 +60,8 @@ class ReplacementView(Message):
     admin_cluster: str = Field(default="", exclude_if=lambda name: not name)
     action: str = Field(default="", exclude_if=lambda name: not name)
     """Set only for a recovery: `restore`, `undo` or `delete_old_data`."""
+    request_reason: str = Field(default="", exclude_if=lambda text: not text)
+    """Why the requester has started the run."""
 
     @property
     def subject(self) -> str:
@@ -150,6 +152,7 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         steps=sum(event.kind is EventKind.STEP for event in events),
         admin_cluster=_known(events, "admin_cluster") or "",
         action=request.get("action", ""),
+        request_reason=request.get("reason") or "",
     )
 
 

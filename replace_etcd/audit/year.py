@@ -82,7 +82,7 @@ def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
     """Summarise the replacements of a year."""
     views = [view for view in runs if not view.action]
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
-    outcomes = Counter(view.outcome.value if view.outcome else "no end recorded" for view in views)
+    outcomes = Counter(view.outcome_in_words or "no end recorded" for view in views)
     members = Counter(
         (view.admin_cluster, view.user_cluster, view.replica)
         for view in views

@@ -16,6 +16,7 @@ from replace_etcd.models.request import (
     Approval,
     DrainMode,
     FreeText,
+    Incident,
     JoinAs,
     Limits,
     NodeDown,
@@ -49,7 +50,7 @@ class FailedReplicasRequest(Input):
         default=3, description="start no more replacements once this many were refused or rolled back"
     )
     dry_run: bool = False
-    incident: FreeText | None = None
+    incident: Incident | None = None
     requested_by: FreeText | None = None
     reason: FreeText | None = None
     join_as: JoinAs = JoinAs.AUTO

@@ -38,6 +38,11 @@ class Notice(Message):
     deadline: datetime | None = None
     action: IfSet[str] = ""
     """Set only for a recovery: the `action` of its request."""
+    diagnosis: IfSet[str] = ""
+    link: IfSet[str] = ""
+    """The run's page, if the worker's settings have the API's address."""
+    commands: IfSet[list[str]] = []
+    """One command for each possible answer, or the command that shows the run."""
 
     @property
     def has_ended_well(self) -> bool:
@@ -61,3 +66,10 @@ def sentence(notice: Notice) -> str:
     choices = f". Possible answers: {', '.join(notice.choices)}" if notice.choices else ""
     until = f", until {notice.deadline:%Y-%m-%d %H:%M} UTC" if notice.deadline else ""
     return f"{event}{incident}{reason}{choices}{until}"
+
+
+def paragraphs(notice: Notice) -> str:
+    """Format the notice for a chat: the sentence, then the diagnosis, the link and the commands, each on its line."""
+    return "\n".join(
+        filter(None, [sentence(notice), one_line(notice.diagnosis), notice.link, *notice.commands])
+    )

@@ -11,6 +11,7 @@ from replace_etcd.models.request import (
     WRITABLE,
     Approval,
     FreeText,
+    Incident,
     Limits,
     Namespace,
     ReplicaName,
@@ -51,7 +52,7 @@ class RecoveryRequest(Input):
     from_snapshot: (
         Annotated[str, StringConstraints(min_length=1, max_length=4096, pattern=WRITABLE)] | None
     ) = Field(default=None, description="a snapshot file in the worker's snapshot directory")
-    incident: FreeText | None = None
+    incident: Incident | None = None
     requested_by: FreeText | None = None
     reason: FreeText | None = None
     dry_run: bool = False

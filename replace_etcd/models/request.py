@@ -22,6 +22,9 @@ NodeName = Annotated[str, StringConstraints(min_length=1, max_length=253)]
 NOT_WRITABLE = r"\x00-\x08\x0b-\x1f\x7f"
 WRITABLE = rf"^[^{NOT_WRITABLE}]*$"
 FreeText = Annotated[str, StringConstraints(max_length=1000, pattern=WRITABLE)]
+Incident = Annotated[
+    FreeText, Field(coerce_numbers_to_str=True)
+]  # a ticket's number arrives as a JSON number
 Who = Annotated[str, StringConstraints(min_length=1, max_length=1000, pattern=WRITABLE)]
 Limit = Annotated[timedelta, Field(gt=timedelta(0), le=timedelta(days=30)), WithUnits]
 
@@ -79,7 +82,7 @@ class ReplacementRequest(Input):
         description="StatefulSet with the user cluster's etcd, if the namespace has several",
         exclude_if=lambda name: name is None,  # workers of the first release refuse the field
     )
-    incident: FreeText | None = None
+    incident: Incident | None = None
     requested_by: FreeText | None = None
     reason: FreeText | None = None
     node: NodeName | None = Field(

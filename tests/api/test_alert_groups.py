@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections import Counter
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
@@ -12,6 +13,8 @@ import pytest
 from temporalio.client import Client
 
 from replace_etcd.api import alertmanager
+from replace_etcd.models.recovery import RecoveryRequest
+from replace_etcd.models.request import ReplacementRequest
 from tests.support.api import Api, Apis, standing, working
 from tests.support.script import Script
 
@@ -57,6 +60,26 @@ async def send(api: Api, *alerts: dict[str, Any], truncated: int = 0) -> list[di
 
 def results(acted: list[dict[str, Any]]) -> list[str]:
     return [each["result"] for each in acted]
+
+
+@pytest.mark.parametrize(
+    ("of_group", "of_alert"),
+    [
+        ({"version": "1", "orgId": 1}, {"values": {"B": 44.2}}),  # Grafana
+        ({}, {"annotations": {}}),  # Rancher
+        ({"version": 4, "truncatedAlerts": None}, {"annotations": None, "endsAt": None, "fingerprint": None}),
+        ({}, {"labels": {"namespace": "a", "port": 2379}, "annotations": {"values": {"B": 1}}}),
+    ],
+)
+def test_other_senders_of_the_format_are_read(of_group, of_alert):
+    body = {"alerts": [alert("etcdMembersDown", "a") | of_alert], **of_group}
+    (read,) = alertmanager.read(json.dumps(body).encode()).alerts
+    assert (read.status, read.labels["namespace"]) == ("firing", "a")
+
+
+def test_ticket_number_as_incident_is_text():
+    for kind in (ReplacementRequest, RecoveryRequest):
+        assert kind.model_validate_json('{"user_cluster": "a", "incident": 4711}').incident == "4711"
 
 
 async def test_one_incident_makes_one_plan(

@@ -19,10 +19,12 @@ from replace_etcd.models.notice import Notice, WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import NoticeInput
 from replace_etcd.settings import Settings
+from replace_etcd.temporal.answer_commands import command
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.addresses import refused_address
 
 SECRET = "s3cret"
+RETRY = command("resolve retry", "replace-etcd.user-cluster-1")
 CLIENT = "temporal-cli:ann@host"
 
 
@@ -95,7 +97,7 @@ def notice(event: WaitReason | Outcome = WaitReason.HELD, **fields: Any) -> Noti
     )
 
 
-async def send(receivers: Receivers | None, sent: Notice, *, before: str = "") -> str:
+async def send(receivers: Receivers | None, sent: Notice, *, before: str = "", **changes: Any) -> str:
     """Run one attempt of the activity, given the last heartbeat of the previous attempt."""
     environment = ActivityEnvironment()
     if before:
@@ -104,7 +106,7 @@ async def send(receivers: Receivers | None, sent: Notice, *, before: str = "") -
         )
     beats: list[str] = []
     environment.on_heartbeat = lambda *words: beats.extend(map(str, words))
-    tools = Toolbox(None, Settings(), TemporalIdentity("", ""), Runs(), messenger=receivers)  # type: ignore[arg-type]
+    tools = Toolbox(None, Settings(**changes), TemporalIdentity("", ""), Runs(), messenger=receivers)  # type: ignore[arg-type]
     try:
         done = await environment.run(
             NotificationActivities(tools).send_notification, NoticeInput(notice=sent)
@@ -123,13 +125,13 @@ async def test_each_receiver_gets_its_own_format(receiver: Receiver) -> None:
     wanted = hmac.new(SECRET.encode(), signed, hashlib.sha256).hexdigest()
     assert headers["Replace-Etcd-Signature"] == f"v1={wanted}"
     assert headers["Replace-Etcd-Delivery"] == "run-1:0007"
-    assert Notice.model_validate_json(body) == notice(requested_by=CLIENT)
+    assert Notice.model_validate_json(body) == notice(requested_by=CLIENT, commands=[RETRY])
     (text,) = receiver.bodies("/slack/T0/secret-path")
     assert "kube-etcd-1 of user-cluster-1: held (INC-7)" in text["text"]
     assert "&lt;no quorum&gt;" in text["text"]
     (event,) = receiver.bodies("/pagerduty")
     assert (event["routing_key"], event["event_action"]) == ("routing-key", "trigger")
-    assert event["dedup_key"] == "replace-etcd/replace-etcd.user-cluster-1"
+    assert event["dedup_key"] == "replace-etcd/replace-etcd.user-cluster-1/held"
     assert (event["payload"]["severity"], event["payload"]["source"]) == ("critical", "user-cluster-1")
 
 
@@ -142,11 +144,31 @@ async def test_notice_names_the_requester(receiver: Receiver, fields: dict[str, 
     assert receiver.bodies("/webhook")[0]["requested_by"] == expected
 
 
-async def test_successful_outcome_resolves_the_alert(receiver: Receiver) -> None:
-    for end in (WaitReason.HELD, Outcome.REPLACED):
-        await send(Receivers.of(settings(receiver)), notice(end))
-    held, ended = receiver.bodies("/pagerduty")
-    assert ended == {key: held[key] for key in ("routing_key", "dedup_key")} | {"event_action": "resolve"}
+async def test_worse_event_pages_anew_and_a_good_end_resolves_all(receiver: Receiver) -> None:
+    for event in (*SEVERITIES, Outcome.REPLACED):
+        await send(Receivers.of(settings(receiver)), notice(event))
+    events = receiver.bodies("/pagerduty")
+    keys = dict(zip(SEVERITIES, (each["dedup_key"] for each in events), strict=False))
+    assert keys[WaitReason.WAITING_FOR_APPROVAL] == "replace-etcd/replace-etcd.user-cluster-1", "as released"
+    assert len({keys[each] for each in (*WaitReason, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)}) == 4
+    assert {each["dedup_key"] for each in events if each["event_action"] == "resolve"} == set(keys.values())
+
+
+async def test_notice_has_the_diagnosis_the_link_and_the_command(receiver: Receiver) -> None:
+    sent, link = notice(diagnosis="Its log is damaged."), "https://etcd.example/replacements/run-1"
+    await send(Receivers.of(settings(receiver)), sent, notify_link_url="https://etcd.example/")
+    lines = receiver.bodies("/slack/T0/secret-path")[0]["text"].splitlines()
+    assert lines[1:] == ["Its log is damaged.", link, RETRY]
+    assert (
+        receiver.bodies("/webhook")[0]["link"] == receiver.bodies("/pagerduty")[0]["links"][0]["href"] == link
+    )
+
+
+async def test_notice_goes_through_the_proxy(receiver: Receiver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("http_proxy", receiver.url)
+    monkeypatch.setenv("no_proxy", "")
+    await send(Receivers.of(Settings(notify_slack_url="http://chat.invalid/hook")), notice())
+    assert receiver.came["/hook"][0][0]["Host"] == "chat.invalid"
 
 
 def test_every_event_either_alerts_or_resolves() -> None:

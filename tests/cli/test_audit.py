@@ -160,3 +160,57 @@ def test_each_error_is_one_message(
     assert wrong.exit_code in (1, 2)
     assert expected in " ".join(wrong.stderr.split())
     assert "Traceback" not in wrong.output
+
+
+def append(url, run, *middle, outcome=Outcome.REPLACED, **request):
+    events = [run.event(EventKind.STARTED, request=request), *(each(run) for each in middle)]
+    store = AuditStore.open(url)
+    store.append([*events, run.event(EventKind.FINISHED, outcome)])
+    store.close()
+
+
+def test_refused_plan_is_no_replacement(audit, url):
+    append(url, Run("eeee5555"), outcome=Outcome.REFUSED, dry_run=True)
+    append(url, Run("ffff6666"), outcome=Outcome.REFUSED, reason='not "dry_run":true')
+    for words in (["list"], ["list", "--outcome", "refused"]):
+        shown = audit(*words).stdout
+        assert ("eeee5555" in shown, "ffff6666" in shown) == (False, True)
+    assert "eeee5555" in audit("list", "--plans").stdout
+    assert json.loads(audit("year", "2026", "--json").stdout)["outcomes"]["refused"] == 1
+    outcomes = json.loads(audit("year", "2026", "--plans", "--json").stdout)["outcomes"]
+    assert (outcomes["refused"], outcomes["plan refused"]) == (1, 1)
+
+
+def test_csv_has_the_reason_of_the_request(audit, url):
+    append(url, Run("eeee5555"), reason="=disk is broken")
+    rows = {
+        row["run_id"]: row for row in csv.DictReader(io.StringIO(audit("export", "--format", "csv").stdout))
+    }
+    assert (rows["eeee5555"]["request_reason"], rows["aaaa1111"]["request_reason"]) == (
+        "'=disk is broken",
+        "",
+    )
+
+
+def test_first_eight_characters_find_the_replacement_or_list_the_runs(audit, url):
+    append(url, Run("01a2b1a7-0001"), outcome=Outcome.PLANNED, dry_run=True)
+    append(url, Run("01a2b1a7-0002"))
+    assert "run 01a2b1a7-0002" in audit("show", "01A2B1A7").stdout
+    append(url, Run("01a2b1a7-0003"))
+    assert all(f"01a2b1a7-000{number}" in audit("show", "01a2b1a7").stderr for number in (1, 2, 3))
+
+
+def test_show_has_the_approval_and_all_evidence(audit, url, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    append(
+        url,
+        Run("eeee5555"),
+        lambda run: run.event(EventKind.APPROVED, by="bob", comment="go ahead"),
+        lambda run: run.step("take_snapshot", note="@" * 150),
+    )
+    shown = audit("show", "eeee").stdout
+    assert ("03:00:02 approved by bob: go ahead" in shown, shown.count("@")) == (True, 150)
+
+
+def test_empty_list_names_the_database(audit, url):
+    assert url in audit("list", "--since", "2027-01-01").stdout

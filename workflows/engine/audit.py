@@ -46,7 +46,7 @@ class AuditTrail:
         self._subject: dict[str, str | None] = {}
         self._requested_by: str | None = None
         self._dry_run = False
-        self._action = ""
+        self._action = self._diagnosis = ""
         self._delivery: asyncio.Task[None] | None = None
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
@@ -97,6 +97,8 @@ class AuditTrail:
         self.note(EventKind.STEP, **data)
         if isinstance(result, PreflightResult):
             self.note(EventKind.PLANNED, plan=result.plan.model_dump(mode="json"))
+            if result.plan.diagnosis:
+                self._diagnosis = result.plan.diagnosis.summary
 
     def note_answer(self, kind: EventKind, answer: Input) -> None:
         """Note an accepted answer. An answer that arrives before the start event is noted right after that event."""
@@ -192,6 +194,7 @@ class AuditTrail:
             run_id=info.run_id,
             requested_by=self._requested_by,
             action=self._action,
+            diagnosis=self._diagnosis,
             reason=reason,
             **self._subject,
             **fields,

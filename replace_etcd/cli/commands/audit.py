@@ -15,6 +15,7 @@ from typing import Annotated, Any, Literal, TextIO
 
 import typer
 from pydantic import ValidationError
+from sqlalchemy import make_url
 
 from replace_etcd.audit import grants, history_import, schema
 from replace_etcd.audit.page import replacement_page
@@ -109,7 +110,7 @@ def list_(
     if as_json:
         _print(page.model_dump_json(indent=2))
     else:
-        print_page(page)
+        print_page(page, _shown_url())
     return Exit.OK
 
 
@@ -161,8 +162,14 @@ def show(
     """Show one replacement: its plan, each step with its evidence, the answers, and the outcome."""
     with _open_store() as store:
         details = store.show(_newest_run(store, name))
+        if details is None and (several := store.runs_beginning_with(name)):
+            raise CliError(
+                "\n  ".join([f"the ids of several runs begin with {name}; name one of these:", *several])
+            )
     if details is None:
-        raise CliError(f"the audit has no replacement {name}; list all with: replace-etcd audit list --plans")
+        raise CliError(
+            f"the audit has no replacement {name} in {_shown_url()}; list all with: replace-etcd audit list --plans"
+        )
     if html is not None:
         _write(html, replacement_page(details))
         print_message(f"wrote {html}")
@@ -327,6 +334,11 @@ def _url() -> str:
     if not url:
         raise CliError("there is no audit: REPLACE_ETCD_AUDIT is empty; set it to the worker's database")
     return url
+
+
+def _shown_url() -> str:
+    """The database's URL without its password, which may also be a query parameter."""
+    return make_url(_url()).set(query={}).render_as_string(hide_password=True)
 
 
 def _validated(filters: Mapping[str, object]) -> Filters:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from calendar import month_abbr
 
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
 from replace_etcd.audit.chain import Verification
@@ -12,6 +12,7 @@ from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
 from replace_etcd.cli.render.text import new_console, print_prose, print_text, without_commands
+from replace_etcd.models.audit import ANSWERS, AuditEvent
 from replace_etcd.models.notice import WaitReason
 
 SHORT_ID = 13
@@ -24,11 +25,12 @@ WAITS: dict[str, str] = {
 }
 
 
-def print_page(page: Page) -> None:
+def print_page(page: Page, database: str) -> None:
     """Print one page of `audit list`: one line per replacement, or several lines on a narrow terminal."""
     console = new_console()
     if not page.items:
         console.print("no replacement in the audit matches")
+        console.print(f"database: {database} (REPLACE_ETCD_AUDIT)", markup=False, soft_wrap=True)
         return
     table = _wide(page)
     unlimited = console.options.update(max_width=UNLIMITED)
@@ -100,7 +102,11 @@ def print_details(details: ReplacementDetails) -> None:
         print_prose(console, line)
     if view.reason:
         print_text(console, view.reason)
-    table = Table("UTC", "took", "attempts", "step", "")
+    if view.request_reason:
+        print_prose(console, f"reason of the request: {view.request_reason}")
+    for answer in (event for event in details.events if event.kind in ANSWERS):
+        print_prose(console, _answer(answer))
+    table = Table("UTC", "took", "attempts", Column("step", overflow="fold"), Column("", overflow="fold"))
     for step in details.steps:
         table.add_row(
             f"{step.started_at:%H:%M:%S}",
@@ -111,6 +117,14 @@ def print_details(details: ReplacementDetails) -> None:
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
+
+
+def _answer(event: AuditEvent) -> str:
+    what = " ".join(filter(None, [event.kind.value.replace("_", " "), event.data.get("choice")]))
+    why = event.data.get("comment") or event.data.get("reason")
+    return f"{event.at:%H:%M:%S} {what} by {event.data.get('by') or NOT_RECORDED}" + (
+        f": {why}" if why else ""
+    )
 
 
 def _summary(view: ReplacementView) -> str:

@@ -20,6 +20,7 @@ from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
 from replace_etcd.cli.commands.demo import programs, quorum, report
 from replace_etcd.cli.commands.demo.system import DemoSystem, running_system
+from replace_etcd.cli.commands.demo.worker import audit_url
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
 from replace_etcd.cli.exits import CliError, Exit, exit_code
 from replace_etcd.cli.follow import follow
@@ -168,6 +169,8 @@ def usage(system: DemoSystem) -> str:
             f"  export TEMPORAL_ADDRESS={system.temporal.address}",
             f"  {temporal} workflow show --workflow-id {replacements.workflow_id_of(USER_CLUSTER)}",
             f"  {_program('replace-etcd')} status {USER_CLUSTER}",
+            f"  export REPLACE_ETCD_AUDIT={shlex.quote(audit_url(system.worker.log.parent))}",
+            f"  {_program('replace-etcd')} audit show {USER_CLUSTER}",
             f"  export KUBECONFIG={shlex.quote(str(system.lab.kubeconfig))}",
             f"  kubectl -n {USER_CLUSTER} get pods -o wide",
             f"  {_program('replace-etcd')} lab status --dir {shlex.quote(str(directory))}",

@@ -11,6 +11,11 @@ from lab.processes import Component
 from replace_etcd.cli.exits import CliError
 
 
+def audit_url(directory: Path) -> str:
+    """The demo's own database, which keeps the demo out of the real audit."""
+    return f"sqlite:///{directory / 'audit.db'}"
+
+
 def worker_process(
     directory: Path, temporal: str, kubeconfig: Path, task_queue: str, **settings: object
 ) -> Component:
@@ -27,7 +32,7 @@ def worker_process(
         "REPLACE_ETCD_TASK_QUEUE": task_queue,
         "REPLACE_ETCD_LOG_FORMAT": "json",
         "REPLACE_ETCD_ENCRYPTION_KEYS_FILE": "",  # the demo's own client has no keys
-        "REPLACE_ETCD_AUDIT": f"sqlite:///{directory / 'audit.db'}",  # keeps the demo out of the real audit
+        "REPLACE_ETCD_AUDIT": audit_url(directory),
         "TMPDIR": directory,  # the Kubernetes client keeps its keys in temporary files
     }
     variables |= {f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()}
