@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Problem
-from replace_etcd.models.phase import Phase
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Plan, Resume
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
@@ -25,7 +25,7 @@ from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import ANSWER_SECONDS
-from replace_etcd.recovery.findings import HAS_QUORUM, NEEDED
+from replace_etcd.recovery.findings import HAS_QUORUM, NEEDED, differs_from
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.step import step
 from replace_etcd.temporal.runs import Chain
@@ -129,6 +129,17 @@ class RecoveryPlanActivities:
                 name,
                 evidence,
                 WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"]),
+            )
+        elif record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
+            option = (
+                "--undo"
+                if record.recovery.action is Action.UNDO
+                else "no option for the action or the source"
+            )
+            findings.refuse(
+                name,
+                f"{evidence}, and has begun to switch the volumes to other data than this request asks for",
+                f"finish that switch first: start again with {option}",
             )
         else:
             findings.warn(name, f"{evidence}, and has ended unfinished; this run continues it")

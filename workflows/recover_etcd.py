@@ -26,6 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal.details import held, refusal
 
 UNCHANGED = "etcd and its data were not changed"
+PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"
 STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
 
 
@@ -172,6 +173,7 @@ class RecoverEtcd:
     async def _roll_back(self, error: _Ended | Stopped | StepFailed) -> ReplacementResult:
         run = self._run
         has_begun = "discard_restored_data" in run.steps.to_undo or "start_clients" in run.steps.to_undo
+        was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
         if isinstance(error, StepFailed) and error.lost_lock:
             run.report.fail(
                 Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED,
@@ -187,9 +189,9 @@ class RecoverEtcd:
                 return run.report.finish(Outcome.PLANNED)
             run.report.fail(error.outcome, str(error))
         if isinstance(error, Stopped):
-            await run.report.end_as_cancelled(run.steps.rollback_summary)
+            await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.rollback_summary)
         if not has_begun:
-            run.report.fail(Outcome.REFUSED, f"{error}; {UNCHANGED}")
+            run.report.fail(Outcome.REFUSED, f"{error}; {PARTLY_DELETED if was_deleting else UNCHANGED}")
         return run.report.fail(Outcome.ROLLED_BACK, f"{error}; {run.steps.rollback_summary}")
 
     async def _hold(self, error: StepFailed) -> None:

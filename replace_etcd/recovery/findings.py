@@ -3,7 +3,7 @@
 from collections.abc import Collection
 
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.models.recovery import Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import Findings
 from replace_etcd.recovery.choice import certain_revision, choose, describe, sound_members
@@ -16,6 +16,13 @@ def replace_instead(namespace: str, stateful_set: str) -> WayOut:
     """Return the remedy for a cluster that has a quorum."""
     command = f"replace-etcd start --user-cluster {namespace} --stateful-set {stateful_set}"
     return WayOut(sentence="restore nothing; a replacement loses no write", commands=[command])
+
+
+def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
+    """Whether the request asks for something other than the continuation of this unfinished recovery."""
+    source = target.source.name if target.source else None
+    asked = THE_FILE if request.from_snapshot else request.source
+    return request.action is not target.action or asked not in (None, source)
 
 
 def check_need(
@@ -42,6 +49,7 @@ def check_need(
         way_out = (
             "make their pods run; the diagnosis says what keeps them. If they run and still elect no leader,"
             f" start again with --source {newest.name if newest else 'POD'}"
+            + (", and without --from-snapshot" if request.from_snapshot else "")
         )
         findings.refuse(NEEDED, evidence, way_out)
     else:

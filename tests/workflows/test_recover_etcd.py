@@ -229,3 +229,10 @@ async def test_undo_and_the_deletion_of_the_old_data(scripted, script):
     script_recovery(script, Action.DELETE_OLD_DATA)
     await (await approved(scripted, action="delete_old_data")).result()
     assert script.calls == [*found, "delete_kept_data", *CLEAN_UP]
+
+
+async def test_a_failed_deletion_does_not_claim_that_the_old_data_is_there(scripted, script):
+    script_recovery(script, Action.DELETE_OLD_DATA)
+    script.fail("delete_kept_data")
+    _, result = await scripted.failure(await approved(scripted, action="delete_old_data"))
+    assert "the old data may be deleted already" in result.reason

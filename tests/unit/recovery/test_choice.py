@@ -5,7 +5,7 @@ import pytest
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryRequest
 from replace_etcd.preflight.state import Findings
 from replace_etcd.recovery import choice, identity
-from replace_etcd.recovery.findings import check_need
+from replace_etcd.recovery.findings import check_need, differs_from
 from tests.unit.recovery.targets import copy, damaged, target
 
 DATABASE = {"reading": Reading.DATABASE, "cluster_id": "", "index": 0}
@@ -108,3 +108,19 @@ def test_ids_are_those_that_etcdutl_gives():
     ids = [identity.member_id(planned, member) for member in planned.members]
     assert ids == ["2b6d7f19fe480be8", "db4470c9ef363739", "9175fe412f827d6f"]
     assert identity.cluster_id(planned) == "5df07c23830f5ece"
+
+
+@pytest.mark.parametrize(
+    ("fields", "differs"),
+    [
+        ({}, False),
+        ({"source": "etcd-1"}, False),
+        ({"source": "etcd-0"}, True),
+        ({"from_snapshot": "saved.db"}, True),
+        ({"action": "undo"}, True),
+        ({"action": "delete_old_data"}, True),
+    ],
+)
+def test_only_the_same_request_continues_a_switch(fields, differs):
+    unfinished = target().model_copy(update={"source": copy(1, 100)})
+    assert differs_from(unfinished, RecoveryRequest(user_cluster="a", **fields)) is differs
