@@ -15,10 +15,10 @@ from typing import Any, Self
 import aiohttp
 
 from replace_etcd.audit.log import DeliveryResult
-from replace_etcd.kubernetes.client.proxies import proxy_for
-from replace_etcd.kubernetes.client.sessions import create_session
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
+from replace_etcd.runtime.proxies import proxy_for
+from replace_etcd.runtime.sessions import create_session
 from replace_etcd.settings import Settings
 
 Headers = dict[str, str]

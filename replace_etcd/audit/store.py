@@ -92,7 +92,7 @@ class AuditStore:
         with self._read() as connection:
             return queries.find_run(connection, names)
 
-    def runs_beginning_with(self, prefix: str) -> list[str]:
+    def runs_beginning_with(self, prefix: str) -> Sequence[str]:
         """The ids of the newest runs that have this prefix."""
         with self._read() as connection:
             return queries.runs_beginning_with(connection, prefix)

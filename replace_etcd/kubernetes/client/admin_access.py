@@ -8,7 +8,7 @@ from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.identity import service_account, user_of, without_credentials
 from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
-from replace_etcd.kubernetes.client.sessions import SCHEMES
+from replace_etcd.runtime.sessions import SCHEMES
 
 
 def from_kubeconfig(paths: str, context: str | None) -> Connection:
