@@ -90,7 +90,9 @@ async def _on_free_ports(
         command += [f"--{name}", str(number)]
     if database is not None:
         command += ["--db-filename", database]
-    component = Component("temporal", command, directory=directory, environment=FEWER_COLLECTIONS)
+    # A server without a database keeps its cluster id in the home directory, where all servers would share one id.
+    environment = FEWER_COLLECTIONS | {"HOME": str(directory)}
+    component = Component("temporal", command, directory=directory, environment=environment)
     await component.start()
     try:
         await _until_it_answers(component, f"127.0.0.1:{port}", mark)
