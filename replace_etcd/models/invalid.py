@@ -43,6 +43,7 @@ _PATTERNS = {  # by a part that only this pattern has
     r"\x00": "must not contain control characters",
     r":\d+$": "must be HOST:PORT",
     "^https?://": "must be an origin such as https://temporal.example.com",
+    "^(https?://": "must be a URL that begins with http:// or https://, and has no spaces, '<', '>' or '|'",
     "[^/]+/[^/]+": "must be NAMESPACE/NAME",
 }
 
