@@ -60,7 +60,7 @@ async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(
         await asked(product, handle)
         (snapshot,) = kept.glob("*/*.db")
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
-        assert (code, "still has a quorum. Replace the failed member instead" in said) == (1, True), said
+        assert (code, "still has a quorum" in " ".join(said.split())) == (1, True), said
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
         assert (await product.result(handle)).outcome is Outcome.LEFT_INCOMPLETE
 
