@@ -11,6 +11,7 @@ from temporalio.exceptions import ApplicationError
 
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.input import accept
+from workflows.engine.signals import Update
 from workflows.recovery import procedure
 from workflows.recovery.run import Run
 
@@ -49,6 +50,7 @@ class RecoverEtcd:
     async def run(self, submitted: Any = None) -> ReplacementResult:
         """Run the workflow; `submitted` is the JSON of a `RecoveryRequest`."""
         self._run.report.begin(accept(RecoveryRequest, submitted))
+        self._run.report.signals.listen(self._updates())
         # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
         work = asyncio.create_task(self._recover_and_conclude_audit())
         while not work.done():
@@ -244,6 +246,15 @@ class RecoverEtcd:
     async def abort(self, reason: SignedReason) -> None:
         """Stop the recovery. Before the switch it rolls back; after the switch it runs to its end."""
         self._run.questions.abort(reason)
+
+    def _updates(self) -> dict[str, Update]:
+        return {
+            "approve": Update(RecoveryApproval, self._may_approve, self.approve),
+            "decline": Update(Approval, self._may_decline, self.decline),
+            "resolve": Update(Resolution, self._may_resolve, self.resolve),
+            "confirm_node_down": Update(NodeDown, self._may_confirm_node_down, self.confirm_node_down),
+            "abort": Update(SignedReason, self._may_abort, self.abort),
+        }
 
     @approve.validator
     def _may_approve(self, approval: RecoveryApproval) -> None:

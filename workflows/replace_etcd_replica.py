@@ -13,6 +13,7 @@ from workflows.engine import versions
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.input import accept
 from workflows.engine.parent import Parent
+from workflows.engine.signals import Update
 from workflows.replacement import planning
 from workflows.replacement.run import Run
 from workflows.replacement.runbook import replace_member
@@ -42,6 +43,7 @@ class ReplaceEtcdReplica:
         Only `ReplaceFailedReplicas` passes `approved`, after people have approved this plan together with others.
         """
         self._run.report.begin(accept(ReplacementRequest, submitted))
+        self._run.report.signals.listen(self._updates())
         parent = self._run.audit.parent = self._run.recovery.parent = Parent(approved) if approved else None
         # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
         work = asyncio.create_task(self._replace_and_conclude_audit(parent))
@@ -144,6 +146,15 @@ class ReplaceEtcdReplica:
     async def abort(self, reason: SignedReason) -> None:
         """Stop the replacement. Before the removal it rolls back; after the removal it runs to its end."""
         self._run.questions.abort(reason)
+
+    def _updates(self) -> dict[str, Update]:
+        return {
+            "approve": Update(Approval, self._may_approve, self.approve),
+            "decline": Update(Approval, self._may_decline, self.decline),
+            "resolve": Update(Resolution, self._may_resolve, self.resolve),
+            "confirm_node_down": Update(NodeDown, self._may_confirm_node_down, self.confirm_node_down),
+            "abort": Update(SignedReason, self._may_abort, self.abort),
+        }
 
     @approve.validator
     def _may_approve(self, approval: Approval) -> None:

@@ -14,6 +14,7 @@ from workflows.engine.audit import AuditTrail
 from workflows.engine.input import accept
 from workflows.engine.questions import APPROVAL
 from workflows.engine.report import ERROR_TYPES
+from workflows.engine.signals import AnswerSignals, Update
 from workflows.fleet.approval import FleetApproval
 from workflows.fleet.replicas import FailedReplicas
 
@@ -37,6 +38,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import Approval, NodeDown, Resolution
     from replace_etcd.models.result import Outcome, Overview, Progress
+    from replace_etcd.temporal.details import rejection
     from replace_etcd.temporal.failed_replicas import page
     from replace_etcd.temporal.text_limits import show_page
 
@@ -58,6 +60,7 @@ class ReplaceFailedReplicas:
         self._audit = AuditTrail(self._publish)
         self._replicas = FailedReplicas(state, self._audit_replica)
         self._approval = FleetApproval(self._replicas, self._audit, self._publish)
+        self._signals = AnswerSignals(self._audit, self._publish)
         self._outcome: Outcome | None = None
         self._reason = ""
 
@@ -68,6 +71,7 @@ class ReplaceFailedReplicas:
         where = request.node or "the admin cluster"
         self._audit.begin_about(request, where, None, told=state.told if state else 0)
         self._audit_replica_count()
+        self._signals.listen(self._updates())
         # The work has a task of its own, so that a cancellation does not look like a failed step.
         work = asyncio.create_task(self._find_and_replace())
         try:
@@ -175,7 +179,7 @@ class ReplaceFailedReplicas:
         rows, approval = self._replicas.state.replicas, self._approval
         reason = approval.open.why if approval.open else self._reason
         shown = page(workflow.info().workflow_id, rows, reason=reason, choices=approval.choices)
-        show_page(shown)
+        show_page("\n".join([*rejection(self._signals.rejection), shown]))
 
     @workflow.query(name="progress")
     def progress(self) -> Progress:
@@ -191,6 +195,7 @@ class ReplaceFailedReplicas:
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
             overview=self._overview(),
+            rejected_signal=self._signals.rejection,
         )
 
     def _overview(self) -> Overview:
@@ -237,6 +242,14 @@ class ReplaceFailedReplicas:
         """Receive the report that a child is on hold, or has ended."""
         self._replicas.note_event(told)
         self._publish()
+
+    def _updates(self) -> dict[str, Update]:
+        return {
+            "approve": Update(Approval, self._may_approve, self.approve),
+            "decline": Update(Approval, self._may_decline, self.decline),
+            "resolve": Update(Resolution, self._may_resolve, self.resolve),
+            "confirm_node_down": Update(NodeDown, self._may_confirm_node_down, self.confirm_node_down),
+        }
 
     @approve.validator
     def _may_approve(self, approval: Approval) -> None:

@@ -24,7 +24,7 @@ class EventKind(StrEnum):
     NODE_CONFIRMED_DOWN = "node_confirmed_down"
     ABORTED = "aborted"
     STOP_REQUESTED = "stop_requested"
-    REJECTED = "rejected"  # the run rejected an answer; written by the API
+    REJECTED = "rejected"  # the run rejected an answer; the API writes this for an update
     STEP = "step"
     FINISHED = "finished"
     INTERRUPTED = "interrupted"  # the run was terminated externally; lists what was found and restored

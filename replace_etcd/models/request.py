@@ -4,7 +4,7 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Annotated
 
-from pydantic import ConfigDict, Field, StringConstraints
+from pydantic import AliasChoices, ConfigDict, Field, StringConstraints
 
 from replace_etcd.models import Input
 from replace_etcd.models.durations import WithUnits
@@ -124,7 +124,7 @@ class ReplacementRequest(Input):
 class Approval(Input):
     """The argument of the updates `approve` and `decline`."""
 
-    approver: Who
+    approver: Who = Field(validation_alias=AliasChoices("approver", "by"))
     comment: FreeText = ""
 
 
@@ -139,14 +139,14 @@ class Resolution(Input):
     """The argument of the update `resolve`."""
 
     choice: Choice
-    by: Who
+    by: Who = Field(validation_alias=AliasChoices("by", "approver"))
     reason: FreeText = ""
 
 
 class SignedReason(Input):
     """The argument of the update `abort`: who has sent it, and why."""
 
-    by: Who
+    by: Who = Field(validation_alias=AliasChoices("by", "approver"))
     reason: FreeText = ""
 
 

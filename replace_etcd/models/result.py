@@ -105,4 +105,6 @@ class Progress(Message):
     verdicts: list[Check] = []
     actions: list[str] = []
     drained: list[DrainedPod] = []
+    rejected_signal: IfSet[str] = ""
+    """Why the last answer that came as a signal was not accepted."""
     overview: IfSet[Overview | None] = None

@@ -90,3 +90,9 @@ def temporal_command(choice: str, workflow_id: str) -> str:
         f"  --workflow-id {workflow_id} \\\n"
         f"  --name {answer.update} --input '{json.dumps(answer.argument)}'"
     )
+
+
+def in_web_ui(choice: str, workflow_id: str) -> str:
+    """How to give this answer in Temporal's Web UI, in Markdown."""
+    answer = answers_of(workflow_id)[choice]
+    return f"On this page: *Send an Update* or *Send a Signal*, `{answer.update}`, `{json.dumps(answer.argument)}`"

@@ -1,5 +1,6 @@
 """Renders the Markdown for a workflow's page in the Temporal Web UI, and its questions and errors. No I/O."""
 
+import json
 import re
 from functools import lru_cache
 
@@ -15,7 +16,7 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.temporal.answer_commands import answers_of, command, temporal_command
+from replace_etcd.temporal.answer_commands import answers_of, command, in_web_ui, temporal_command
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -40,6 +41,7 @@ def details(
         replica = f"the recovery of {plan.recovery.stateful_set if plan and plan.recovery else 'etcd'}"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
+    lines += rejection(progress.rejected_signal)
     if progress.diagnosis:
         lines += _diagnosis(progress.diagnosis)
     if progress.waiting_for:
@@ -72,6 +74,11 @@ def _block(lines: list[str]) -> list[str]:
     return [fence, *map(printable, lines), fence]
 
 
+def rejection(text: str) -> list[str]:
+    """Render why a signal was rejected; nothing for an empty text."""
+    return [f"**Not accepted:** {_as_code(text)}", ""] if text else []
+
+
 def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
     lines = [_as_code(diagnosis.summary), ""]
     for member in diagnosis.failed:
@@ -92,6 +99,7 @@ def _question(workflow_id: str, progress: Progress) -> list[str]:
     for choice in progress.choices:
         lines += [f"**{choice}**: {answers_of(workflow_id)[choice].meaning}", "", "```"]
         lines += [command(choice, workflow_id), temporal_command(choice, workflow_id), "```", ""]
+        lines += [in_web_ui(choice, workflow_id), ""]
     return lines
 
 
@@ -242,3 +250,9 @@ def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementReq
     required = ", ".join(name for name, field in fields.items() if field.is_required())
     known = ", ".join(fields) + (f"; {required} is required" if required else "")
     return f"invalid input: {'; '.join(problems(error, kind))} (the fields are: {known})"
+
+
+def invalid_answer(error: ValidationError, kind: type[BaseModel], name: str, workflow_id: str) -> str:
+    """Return the error message for an answer with invalid data: an example, and each invalid field."""
+    example = next(each.argument for each in answers_of(workflow_id).values() if each.update == name)
+    return f"send data such as {json.dumps(example)}; {'; '.join(problems(error, kind))}"

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from replace_etcd.models.failed_replicas import FailedReplica, in_words
-from replace_etcd.temporal.answer_commands import ANSWERS, command
+from replace_etcd.temporal.answer_commands import ANSWERS, command, in_web_ui
 
 MOST_ROWS = 60
 """The server refuses a page of more than 20,000 bytes."""
@@ -24,6 +24,7 @@ def page(
             "```",
             command(choice, workflow_id),
             "```",
+            in_web_ui(choice, workflow_id),
             "",
         ]
     lines += ["| user cluster | replica | node | state | |", "|---|---|---|---|---|"]

@@ -96,6 +96,13 @@ def states(result):
     return {each.user_cluster: each.state for each in result.replicas}
 
 
+async def test_signal_approves_all(whole):
+    run = await whole.start()
+    await waiting(run)
+    await run.signal("approve", {"by": "ann"})
+    assert set(states(await run.result()).values()) == {"replaced"}
+
+
 async def test_one_approval_replaces_all(whole):
     run = await whole.start()
     progress = await waiting(run)

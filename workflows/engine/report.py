@@ -9,6 +9,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.activities import start
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import APPROVAL, Questions
+from workflows.engine.signals import AnswerSignals
 from workflows.engine.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
@@ -47,6 +48,7 @@ class Report:
         self._steps = steps
         self._questions = questions
         self._audit = audit
+        self.signals = AnswerSignals(audit, self.show)
         self.request: ReplacementRequest | RecoveryRequest  # set as soon as the input is accepted
         self.plan: Plan | None = None
         self.snapshot: Snapshot | None = None
@@ -96,6 +98,7 @@ class Report:
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],
             overview=Overview(changes=changes_of(to_approve)) if to_approve else None,
+            rejected_signal=self.signals.rejection,
         )
 
     async def end_as_cancelled(self, what: str) -> NoReturn:

@@ -55,6 +55,11 @@ def moved_pod_is_awaited() -> bool:
     return workflow.patched("a-moved-pod-is-awaited")
 
 
+def signals_are_answers() -> bool:
+    """Whether a signal answers a question; it was ignored before."""
+    return workflow.patched("signals-are-answers")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")
