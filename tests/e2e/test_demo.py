@@ -159,6 +159,14 @@ async def test_the_demo_replaces_the_member_and_reports(
 
 
 @pytest.mark.needs("minutes")
+async def test_the_demo_recovers_a_lost_quorum(demo: Demo) -> None:
+    await demo.start("--fault", "quorum", "--kubernetes", "simulated")
+    assert await demo.end() == 0, demo.text
+    assert ("The quorum is lost" in demo.text, "Recovered; three voters" in demo.text) == (True, True)
+    leaves_nothing(demo)
+
+
+@pytest.mark.needs("minutes")
 async def test_demo_lists_its_programs_and_ctrl_c_ends_them(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
@@ -196,6 +204,7 @@ async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
     said = exports(demo)
     assert said["KUBECONFIG"] in (str(path) for path in demo.directory.rglob("kubeconfig"))
     assert said["TEMPORAL_ADDRESS"].startswith("127.0.0.1:")
+    assert Path(said["REPLACE_ETCD_AUDIT"].removeprefix("sqlite:///")) in demo.directory.rglob("audit.db")
     assert await demo.interrupt() == 130
     assert "Replaced; no write lost" in demo.text
     leaves_nothing(demo)
