@@ -124,8 +124,8 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
         yield _has(events.c.kind.in_(OF_PEOPLE), _names(filters.person))
     if filters.outcome is not None:
         yield _last_outcome() == filters.outcome.value
-    if not filters.plans and filters.outcome is not Outcome.PLANNED:
-        yield ~_is_plan()
+    elif not filters.plans:
+        yield func.coalesce(_last_outcome(), "") != Outcome.PLANNED.value
 
 
 def _is_plan() -> ColumnElement[bool]:

@@ -75,7 +75,8 @@ def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
     """Read the replacements of a year from the audit, and summarise them."""
     begin = datetime(number, 1, 1, tzinfo=UTC)
     end = datetime(number + 1, 1, 1, tzinfo=UTC)
-    return sum_up(number, [*store.each(filters.model_copy(update={"since": begin, "until": end}))])
+    runs = store.each(filters.model_copy(update={"since": begin, "until": end}))
+    return sum_up(number, [run for run in runs if filters.plans or not run.dry_run])
 
 
 def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:

@@ -63,7 +63,8 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
         await cluster.close()
     assert people.code == 0, people.err
     assert "3 of 3 etcd listed; replacement: 1 no quorum, 1 possible, 1 not needed" in people.err
-    heading, lost, hit, healthy = (" ".join(line.split()) for line in people.out.splitlines())
+    heading, lost, hit, healthy, *below = (" ".join(line.split()) for line in people.out.splitlines())
+    assert below[-1].startswith("replace-etcd recover --user-cluster lost")
     assert heading.startswith("NAMESPACE")
     assert "1 of 3 kube-etcd-1 on n1: its container is waiting: CrashLoopBackOff; kube-etcd-2" in lost
     assert "no quorum: 2 of 3 members have failed" in lost

@@ -27,7 +27,7 @@ class Update(NamedTuple):
 
     argument: type[Input]
     validate: Callable[[Any], None]
-    handle: Callable[[Any], Awaitable[None]]
+    handle: Callable[..., Awaitable[object]]
 
 
 class AnswerSignals:
