@@ -158,5 +158,7 @@ def add(path: Path, token: Token) -> None:
         gap = "\n" if known and not known.endswith("\n") else ""
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "a") as file:
             file.write(f"{gap}{token.line}\n")
-    except (OSError, UnicodeDecodeError) as error:
+    except UnicodeDecodeError:
+        raise BadTokens(f"cannot append to {path}: it is not saved as UTF-8; save it as UTF-8") from None
+    except OSError as error:
         raise BadTokens(f"cannot write {path}: {error}; name another file with --file") from None
