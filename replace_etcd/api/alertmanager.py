@@ -69,9 +69,7 @@ class FiredAlert(Message):
 class AlertGroup(Message):
     """A notification: the alerts of one group."""
 
-    version: Annotated[Literal["4"] | str, _empty_if_unusable("")] = Field(
-        default="", description="ignored"
-    )
+    version: Annotated[Literal["4"] | str, _empty_if_unusable("")] = Field(default="", description="ignored")
     alerts: list[FiredAlert]
     truncated_alerts: Annotated[int, _empty_if_unusable(0)] = Field(default=0, alias="truncatedAlerts")
 
