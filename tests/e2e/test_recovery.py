@@ -10,6 +10,7 @@ from temporalio.worker import ActivityInboundInterceptor, Interceptor
 
 from lab.options import LabOptions
 from replace_etcd.errors import ClusterError
+from replace_etcd.temporal import service
 from tests.support.backends.lab import as_asked, lab_backend
 from tests.support.product import NAMESPACE, running_product
 from tests.support.recovery import recover, workloads
@@ -79,8 +80,11 @@ async def test_every_change_and_every_step_can_be_repeated(tmp_path):
         client = await temporalio.client.Client.connect(
             product.temporal.address, data_converter=pydantic_data_converter, interceptors=[RepeatingSteps()]
         )
+        await service.register_search_attributes(client)
         before = await workloads(product)
-        await product.destroy("kube-etcd-0", "corrupt-db")
+        await product.lab.start_traffic()
+        assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
+        await product.lab.destroy("kube-etcd-0", "corrupt-db")
         await product.lab.destroy("kube-etcd-1", "corrupt-wal")
         async with working(client, replace(tools, cluster=cluster, settings=settings)):
             result = await recover(product, "kube-etcd")
