@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import dataclass, field
+from http import HTTPStatus
 
 from replace_etcd.cluster import (
     CONFIG_MAP,
@@ -15,7 +16,7 @@ from replace_etcd.cluster import (
     Kind,
     Object,
 )
-from replace_etcd.errors import Forbidden
+from replace_etcd.errors import ClusterError, Forbidden
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.pods.new_pod import all_containers, required_keys
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
@@ -91,6 +92,10 @@ async def _workloads(cluster: AdminCluster, kind: Kind, namespace: str, found: C
         except Forbidden:
             found.not_searched.append(f"{kind.kind}s")
             return []
+    except ClusterError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []  # the API server does not serve this kind
     found.not_searched.append(f"{kind.kind}s of other namespaces")
     return inside
 
