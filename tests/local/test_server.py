@@ -5,7 +5,7 @@ import os
 import socket
 import stat
 import sys
-from contextlib import ExitStack
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -64,28 +64,41 @@ async def as_another_user(address, *words):
     return process.returncode, said
 
 
+@asynccontextmanager
+async def running_server(parent, *, private):
+    """A server and its directory. A private server's port is reserved outside, so the CLI reaches no other program."""
+    for number in range(10):  # the port is free in the namespace, but may be in use outside
+        directory = parent / str(number)
+        (directory / "queues").mkdir(parents=True)
+        with server_of(directory, temporal_program()) as server, socket.socket() as reserved:
+            await server.hold(private=private)
+            try:
+                reserved.bind(("127.0.0.1", server_process(directory)[1] if private else 0))
+            except OSError:
+                continue
+            yield server, directory
+            return
+    raise AssertionError("the port of every server was in use")
+
+
 @pytest.mark.parametrize("private", [True, pytest.param(False, marks=pytest.mark.needs("time"))])
 async def test_another_user_can_start_a_workflow_only_without_the_network_namespace(tmp_path, private):
-    (tmp_path / "queues").mkdir()
     start = ("workflow", "start", "--type", "ReplaceEtcdReplica", "--task-queue", "q", "--workflow-id", "x")
-    with server_of(tmp_path, temporal_program()) as server, ExitStack() as ours:
-        await server.hold(private=private)
+    async with running_server(tmp_path, private=private) as (server, directory):
         client = await _client_of(server)
-        process, port = server_process(tmp_path)
+        process, port = server_process(directory)
         if not private:
             assert (await as_another_user(f"127.0.0.1:{port}", *start))[0] == 0
             await client.get_workflow_handle("x").describe()
             return
         assert (process / "ns" / "net").readlink() != OUR_NETWORK
         assert port in listening_ports(process)
-        assert stat.S_IMODE((tmp_path / "temporal.sock").stat().st_mode) == 0o700
-        # The test reserves the port outside the namespace, so that the CLI can reach no unrelated program.
-        ours.enter_context(socket.socket()).bind(("127.0.0.1", port))
+        assert stat.S_IMODE((directory / "temporal.sock").stat().st_mode) == 0o700
         code, said = await as_another_user(f"127.0.0.1:{port}", *start)
         assert code != 0
         assert "connection refused" in said
         if os.geteuid() == 0:
-            code, said = await as_another_user(f"unix://{tmp_path}/temporal.sock", *start)
+            code, said = await as_another_user(f"unix://{directory}/temporal.sock", *start)
             assert code != 0
             assert "permission denied" in said
         assert (await client.count_workflows()).count == 0
