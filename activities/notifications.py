@@ -56,7 +56,11 @@ class NotificationActivities:
         answers = [command(choice, notice.workflow_id) for choice in notice.choices if choice in known]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
         show = shlex.join(["replace-etcd", "status", notice.workflow_id])
-        return notice.model_copy(update={"link": link, "commands": answers or [show]})
+        admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
+        starts = [
+            f"{each} --admin-cluster {admin_cluster}" if admin_cluster else each for each in notice.commands
+        ]
+        return notice.model_copy(update={"link": link, "commands": answers or starts or [show]})
 
     async def _with_requester(self, notice: Notice) -> Notice:
         """Fill in the requester from Temporal. It is missing if the request names nobody, and in a janitor's notice."""

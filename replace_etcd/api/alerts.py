@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
@@ -29,6 +29,7 @@ from replace_etcd.models import Message
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.request import NOT_WRITABLE, ReplacementRequest
 from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.announcements import MEMO, Announcement
 
 OWNER = "alert"
 T = TypeVar("T")
@@ -172,16 +173,21 @@ async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert
             alerts, AlertResult(alert="", result="already_runs", replacement=incident.run_id, detail=detail)
         )
     if incident.run_id is None:
-        return await _start(services, caller, alerts, request, incident.key)
+        return await _start(services, caller, alerts, request, incident)
     return await _join(services, alerts, incident.workflow_id, incident.run_id)
 
 
 async def _start(
-    services: Services, caller: Caller, alerts: Sequence[Alert], request: ReplacementRequest, key: Key
+    services: Services,
+    caller: Caller,
+    alerts: Sequence[Alert],
+    request: ReplacementRequest,
+    incident: incidents.Incident,
 ) -> list[AlertResult]:
     """Start the run for these alerts; the first alert gets the result `started`, the others `repeated`."""
+    memo = {MEMO: Announcement(earlier_findings=incident.findings)} if request.dry_run else {}
     try:
-        started = await start(services, request, caller, key)
+        started = await start(services, request, caller, replace(incident.key, memo=memo))
     except Problem as problem:
         if problem.status != 409:
             raise

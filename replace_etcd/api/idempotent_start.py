@@ -11,9 +11,10 @@ import asyncio
 import hashlib
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from typing import Any
 
 import structlog
 from temporalio.client import Client
@@ -40,6 +41,8 @@ class Key:
     text: str
     owner: str
     digest: str
+    memo: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    """Goes into the memo of the key's run, together with the key."""
 
 
 @dataclass(frozen=True)
@@ -211,7 +214,7 @@ async def _start(
                 request,
                 services.task_queue,
                 wanted_id=workflow_id,
-                memo={MEMO: key.text} if key else None,
+                memo={MEMO: key.text, **key.memo} if key else None,
             )
         except replacements.ReplacementAlreadyRunning as error:
             if key is not None and (run_id := await _find_newest_run(services.client, workflow_id, key)):

@@ -7,15 +7,16 @@ new incident begins when the previous one is over, or with an alert that names a
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.api.idempotent_start import Key
 from replace_etcd.audit.store import AuditStore, KeyEntry
-from replace_etcd.audit.views import view_of
+from replace_etcd.audit.views import details_of, view_of
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.announcements import finding_of
 
 # The rules of kube-prometheus-stack fire between 3 and 20 minutes after the failure.
 INCIDENT_WINDOW = timedelta(minutes=30)
@@ -30,6 +31,8 @@ class Incident:
     workflow_id: str = ""
     run_id: str | None = None
     is_replaced_now: bool = False
+    findings: list[str] = field(default_factory=list)
+    """What the refused plans have found since the alerts were last resolved; each new alert makes another plan."""
 
 
 def find(
@@ -42,15 +45,24 @@ def find(
     """The incident to which a new alert belongs; API processes that ask at the same time get the same key."""
     beginning = f"{prefix_of('', admin_cluster)}alert/incident/{user_cluster}"
     name, found = _latest(store, beginning)
+    earlier: list[Sequence[AuditEvent]] = []
     while found is not None and found.run_id:
         events = store.events_of(found.run_id)
         if _continues_incident(events, replica, stateful_set):
             view = view_of(events) if events else None
             running = view is not None and not view.dry_run and view.outcome is None
             return Incident(_key(name), found.workflow_id, found.run_id, is_replaced_now=running)
+        earlier.append(events)
         name = f"{beginning}/after/{found.run_id}"
         found = store.recall(name)
-    return Incident(_key(name))
+    return Incident(_key(name), findings=_findings(earlier))
+
+
+def _findings(runs: Sequence[Sequence[AuditEvent]]) -> list[str]:
+    """The findings of the refused runs that began after the alerts were last resolved."""
+    ends = [event.at for events in runs for event in events if _ends_incident(event)]
+    current = [details_of(events) for events in runs if not ends or events[0].at > max(ends)]
+    return sorted({finding_of(run.plan) for run in current if run.replacement.outcome is Outcome.REFUSED})
 
 
 def _latest(store: AuditStore, prefix: str) -> tuple[str, KeyEntry | None]:
@@ -81,9 +93,12 @@ def _continues_incident(events: Sequence[AuditEvent], replica: str | None, state
     if not events:
         return True
     view = view_of(events)
-    over = any(event.kind is EventKind.ALERT and event.data.get(IS_OVER, True) for event in events)
     outdated = view.outcome in (Outcome.REFUSED, Outcome.REPLACED)
     same_pod = None in (replica, view.replica) or view.replica == replica
     of = view.replica.rpartition("-")[0] if view.replica else None
     same_etcd = None in (stateful_set, of) or of == stateful_set
-    return not over and not outdated and same_pod and same_etcd
+    return not any(map(_ends_incident, events)) and not outdated and same_pod and same_etcd
+
+
+def _ends_incident(event: AuditEvent) -> bool:
+    return event.kind is EventKind.ALERT and bool(event.data.get(IS_OVER, True))

@@ -20,6 +20,8 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.proxies import proxy_for
 from replace_etcd.runtime.sessions import create_session
 from replace_etcd.settings import Settings
+from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
 
 Headers = dict[str, str]
 SIGNATURE, TIMESTAMP, DELIVERY = "Replace-Etcd-Signature", "Replace-Etcd-Timestamp", "Replace-Etcd-Delivery"
@@ -33,6 +35,8 @@ SEVERITIES = {
 }
 OWN_ALERT = (WaitReason.HELD, Outcome.ROLLED_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
 """PagerDuty does not page again for an alert that somebody has acknowledged, so each of these has a key of its own."""
+PLAN_SEVERITY = "warning"
+PLAN_ALERTS: dict[WaitReason | Outcome, str] = {Outcome.PLANNED: "planned", Outcome.REFUSED: "plan_refused"}
 
 
 @dataclass(frozen=True)
@@ -65,13 +69,15 @@ class Receivers:
         if settings.notify_slack_url:
             found.append(Receiver("slack", settings.notify_slack_url.get_secret_value(), chat))
         if settings.notify_pagerduty_key:
-            routing_key = settings.notify_pagerduty_key.get_secret_value()
+            routing_key, named = settings.notify_pagerduty_key.get_secret_value(), settings.admin_cluster
             found.append(
                 Receiver(
                     "pagerduty",
                     settings.notify_pagerduty_url,
-                    lambda notice: _json(pagerduty(notice, routing_key)),
-                    lambda notice: [_json(event) for event in _further_resolutions(notice, routing_key)],
+                    lambda notice: _json(pagerduty(notice, routing_key, named)),
+                    lambda notice: [
+                        _json(event) for event in _further_resolutions(notice, routing_key, named)
+                    ],
                 )
             )
         return cls(found, seconds=settings.notify_seconds) if found else None
@@ -124,15 +130,20 @@ def chat(notice: Notice) -> tuple[bytes, Headers]:
     return _json({"text": text})
 
 
-def pagerduty(notice: Notice, routing_key: str) -> dict[str, Any]:
+def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict[str, Any]:
     """An event of PagerDuty's Events API v2: it triggers an alert, or resolves one after a good outcome."""
-    dedup = {"routing_key": routing_key, "dedup_key": _dedup_key(notice.workflow_id, notice.event)}
+    key = (
+        _plan_keys(notice, admin_cluster)[notice.event]
+        if notice.dry_run
+        else _dedup_key(notice.workflow_id, notice.event)
+    )
+    dedup = {"routing_key": routing_key, "dedup_key": key}
     if notice.has_ended_well:
         return dedup | {"event_action": "resolve"}
     payload = {
         "summary": sentence(notice)[:1024],
         "source": notice.user_cluster,
-        "severity": SEVERITIES[notice.event],
+        "severity": PLAN_SEVERITY if notice.dry_run else SEVERITIES[notice.event],
         "timestamp": notice.at.isoformat(),
         "component": notice.replica or "etcd",
         "group": notice.user_cluster,
@@ -147,9 +158,18 @@ def _dedup_key(workflow_id: str, event: WaitReason | Outcome) -> str:
     return f"replace-etcd/{workflow_id}" + (f"/{event.value}" if event in OWN_ALERT else "")
 
 
-def _further_resolutions(notice: Notice, routing_key: str) -> list[dict[str, Any]]:
+def _plan_keys(notice: Notice, admin_cluster: str) -> dict[WaitReason | Outcome, str]:
+    """Each plan has a workflow id of its own, so its alert is named after the replacement, whose end resolves it."""
+    replacement = f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{notice.user_cluster}"
+    return {event: f"replace-etcd/{replacement}/{name}" for event, name in PLAN_ALERTS.items()}
+
+
+def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -> list[dict[str, Any]]:
     """A good outcome resolves every alert of the user cluster; PagerDuty ignores a key that has no open alert."""
-    keys = [_dedup_key(notice.workflow_id, event) for event in OWN_ALERT if notice.has_ended_well]
+    if not notice.has_ended_well:
+        return []
+    keys = [_dedup_key(notice.workflow_id, event) for event in OWN_ALERT]
+    keys += _plan_keys(notice, admin_cluster).values()
     return [pagerduty(notice, routing_key) | {"dedup_key": key} for key in keys]
 
 

@@ -18,6 +18,12 @@ class WaitReason(StrEnum):
     HELD = "held"
 
 
+PLAN_IN_WORDS: dict[WaitReason | Outcome, str] = {
+    Outcome.PLANNED: "a replacement is planned, and a person has to start it",
+    Outcome.REFUSED: "a replacement would be refused",
+}
+
+
 class Notice(Message):
     """One notification. `event` is the reason why the replacement waits, or its outcome.
 
@@ -38,16 +44,18 @@ class Notice(Message):
     deadline: datetime | None = None
     action: IfSet[str] = ""
     """Set only for a recovery: the `action` of its request."""
+    dry_run: IfSet[bool] = False
+    """Set only for a plan that an alert has made; `event` is then `planned` or `refused`."""
     diagnosis: IfSet[str] = ""
     link: IfSet[str] = ""
     """The run's page, if the worker's settings have the API's address."""
     commands: IfSet[list[str]] = []
-    """One command for each possible answer, or the command that shows the run."""
+    """One command for each possible answer, the command that carries out a plan, or the one that shows the run."""
 
     @property
     def has_ended_well(self) -> bool:
         """Whether the replacement has ended with an outcome that needs no action."""
-        return self.event in GOOD_ENDS
+        return self.event in GOOD_ENDS and not self.dry_run
 
 
 def recovery_in_words(action: str) -> str:
@@ -60,7 +68,8 @@ def recovery_in_words(action: str) -> str:
 def sentence(notice: Notice) -> str:
     """Format the notice as one sentence."""
     what = recovery_in_words(notice.action) if notice.action else notice.replica or "the failed replica"
-    event = f"{what} of {notice.user_cluster}: {notice.event.value.replace('_', ' ')}"
+    state = PLAN_IN_WORDS[notice.event] if notice.dry_run else notice.event.value.replace("_", " ")
+    event = f"{what} of {notice.user_cluster}: {state}"
     incident = f" ({notice.incident})" if notice.incident else ""
     reason = f": {one_line(notice.reason)}" if notice.reason else ""
     choices = f". Possible answers: {', '.join(notice.choices)}" if notice.choices else ""

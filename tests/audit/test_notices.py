@@ -151,7 +151,25 @@ async def test_worse_event_pages_anew_and_a_good_end_resolves_all(receiver: Rece
     keys = dict(zip(SEVERITIES, (each["dedup_key"] for each in events), strict=False))
     assert keys[WaitReason.WAITING_FOR_APPROVAL] == "replace-etcd/replace-etcd.user-cluster-1", "as released"
     assert len({keys[each] for each in (*WaitReason, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)}) == 4
-    assert {each["dedup_key"] for each in events if each["event_action"] == "resolve"} == set(keys.values())
+    assert {each["dedup_key"] for each in events if each["event_action"] == "resolve"} >= set(keys.values())
+
+
+@pytest.mark.parametrize("admin_cluster", ["", "berlin"])
+@pytest.mark.parametrize("end", [Outcome.REPLACED, Outcome.RECOVERED])
+async def test_plan_of_an_alert_pages_until_a_good_end(receiver, admin_cluster, end):
+    receivers = Receivers.of(settings(receiver, admin_cluster=admin_cluster))
+    for number, event in enumerate([Outcome.PLANNED, Outcome.REFUSED, Outcome.REFUSED]):
+        plan = {"workflow_id": f"plan-etcd.user-cluster-1.{number}", "choices": []}
+        sent = notice(event, dry_run=True, commands=["replace-etcd start"]).model_copy(update=plan)
+        await send(receivers, sent, admin_cluster=admin_cluster)
+    await send(receivers, notice(end))
+    events = receiver.bodies("/pagerduty")
+    planned, refused, again = (each["dedup_key"] for each in events if each["event_action"] == "trigger")
+    assert planned != refused == again
+    assert {planned, refused} <= {each["dedup_key"] for each in events if each["event_action"] == "resolve"}
+    first, *_, last = receiver.bodies("/slack/T0/secret-path")[0]["text"].splitlines()
+    assert "a replacement is planned, and a person has to start it" in first
+    assert last == "replace-etcd start" + (admin_cluster and " --admin-cluster berlin")
 
 
 async def test_notice_has_the_diagnosis_the_link_and_the_command(receiver: Receiver) -> None:

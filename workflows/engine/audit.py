@@ -26,6 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult, Step
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
+    from replace_etcd.temporal import announcements
 
 Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
 SEPARATE_EVENTS = {
@@ -129,6 +130,16 @@ class AuditTrail:
         details = result.model_dump(mode="json", exclude=SEPARATE_EVENTS)
         self.note(EventKind.FINISHED, outcome=result.outcome, reason=result.reason, result=details)
         self._last_notice = None if self._dry_run else self._notice(result.outcome, result.reason)
+
+    def announce_plan(self, request: ReplacementRequest, result: ReplacementResult) -> None:
+        """Notify people of this dry run's result, if an alert has made the plan and the result is news."""
+        memo = workflow.memo_value(announcements.MEMO, None, type_hint=announcements.Announcement)
+        if memo is None or not announcements.is_news(result.outcome, result.plan, memo.earlier_findings):
+            return
+        if versions.plan_of_an_alert_is_announced():
+            is_planned = result.outcome is Outcome.PLANNED
+            commands = [announcements.start_command(request, result.replica)] if is_planned else []
+            self._last_notice = self._notice(result.outcome, result.reason, dry_run=True, commands=commands)
 
     def note(self, kind: EventKind, *, outcome: Outcome | None = None, **data: Any) -> None:
         """Note an event. Its key is its number in the run, so that the database ignores a repeated delivery."""

@@ -142,6 +142,8 @@ class Report:
             plan=self.plan,
         )
         self._audit.note_result(result)
+        if isinstance(self.request, ReplacementRequest) and self.request.dry_run:
+            self._audit.announce_plan(self.request, result)
         return result
 
 

@@ -60,6 +60,11 @@ def signals_are_answers() -> bool:
     return workflow.patched("signals-are-answers")
 
 
+def plan_of_an_alert_is_announced() -> bool:
+    """Whether a plan that an alert has made sends a notification."""
+    return workflow.patched("a-plan-of-an-alert-is-announced")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

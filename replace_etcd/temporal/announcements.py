@@ -1,0 +1,48 @@
+"""Decides which plans are announced to people, and with which command. No I/O.
+
+Whoever asks for a plan reads it, but nobody waits for the plan that an alert has made. The API marks such a plan in the
+run's memo, and not in the request, because workers of earlier releases refuse a request with an unknown field.
+"""
+
+import shlex
+
+from replace_etcd.models import Message
+from replace_etcd.models.plan import Plan
+from replace_etcd.models.recovered import needs_no_replacement
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.result import Outcome
+
+MEMO = "announcement"
+
+
+class Announcement(Message):
+    """The memo of a plan that is to be announced. It is no bare list, because Temporal drops an empty list."""
+
+    earlier_findings: list[str] = []
+
+
+def finding_of(plan: Plan | None) -> str:
+    """What a plan has found, without the evidence, which differs from one minute to the next."""
+    if plan is None:
+        return "the preflight failed"
+    failed = [f"{each.pod} {each.cause}" for each in plan.diagnosis.failed] if plan.diagnosis else []
+    return "; ".join([*failed, *(check.name for check in plan.refusals)])
+
+
+def is_news(outcome: Outcome, plan: Plan | None, earlier_findings: list[str]) -> bool:
+    """Whether an alert's plan needs a person, and says more than the earlier plans of its incident."""
+    if outcome is Outcome.REFUSED:
+        return not (plan and needs_no_replacement(plan)) and finding_of(plan) not in earlier_findings
+    return outcome is Outcome.PLANNED
+
+
+def start_command(request: ReplacementRequest, replica: str | None) -> str:
+    """The command that starts the replacement of an alert's plan, and shows a new plan before any change."""
+    options = {
+        "--user-cluster": request.user_cluster,
+        "--replica": replica,
+        "--incident": " ".join((request.incident or "").split()),
+    }
+    words = [word for option, value in options.items() if value for word in (option, value)]
+    flags = ["--new-volume"] if request.new_volume else []
+    return shlex.join(["replace-etcd", "start", *words, *flags, "--require-approval", "--watch"])
