@@ -4,24 +4,26 @@ The steps are in `recovery/procedure.py`.
 """
 
 import asyncio
+from types import MappingProxyType
 from typing import Any, NoReturn
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
+from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.input import accept
-from workflows.engine.signals import Update
 from workflows.recovery import procedure
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.recovery_plan import RecoveryPlanActivities as Planning
     from activities.recovery_record import RecoveryRecordActivities as Record
+    from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import WORKFLOW_TYPE, Action, RecoveryApproval, RecoveryRequest
-    from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution, SignedReason
+    from replace_etcd.models.request import Choice, SignedReason
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
     from replace_etcd.temporal.details import held, refusal
@@ -40,17 +42,21 @@ class _Ended(Exception):
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
-class RecoverEtcd:
+class RecoverEtcd(TakesAnswers):
     """Recovers one etcd cluster that has lost its quorum."""
+
+    ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "approve": RecoveryApproval, "abort": SignedReason})
+    abort = update("abort")
 
     def __init__(self) -> None:
         self._run = Run()
+        super().__init__(self._run.questions, self._run.report.rejections)
 
     @workflow.run
     async def run(self, submitted: Any = None) -> ReplacementResult:
         """Run the workflow; `submitted` is the JSON of a `RecoveryRequest`."""
         self._run.report.begin(accept(RecoveryRequest, submitted))
-        self._run.report.signals.listen(self._updates())
+        self.listen()
         # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
         work = asyncio.create_task(self._recover_and_conclude_audit())
         while not work.done():
@@ -222,68 +228,13 @@ class RecoverEtcd:
         """Return the phase, the steps so far, and the open question."""
         return self._run.report.progress()
 
-    @workflow.update(name="approve")
-    async def approve(self, approval: RecoveryApproval) -> None:
-        """Approve the plan. `confirm` must be the name of etcd's StatefulSet."""
-        self._run.questions.approve(approval)
-
-    @workflow.update(name="decline")
-    async def decline(self, approval: Approval) -> None:
-        """Decline the plan."""
-        self._run.questions.decline(approval)
-
-    @workflow.update(name="resolve")
-    async def resolve(self, resolution: Resolution) -> None:
-        """End a hold: `retry` continues, and `abandon` leaves the recovery to the next run."""
-        self._run.questions.resolve(resolution)
-
-    @workflow.update(name="confirm_node_down")
-    async def confirm_node_down(self, reason: NodeDown) -> None:
-        """Confirm that every machine that the question names is off."""
-        self._run.questions.confirm_node_down(reason)
-
-    @workflow.update(name="abort")
-    async def abort(self, reason: SignedReason) -> None:
-        """Stop the recovery. Before the switch it rolls back; after the switch it runs to its end."""
-        self._run.questions.abort(reason)
-
-    def _updates(self) -> dict[str, Update]:
-        return {
-            "approve": Update(RecoveryApproval, self._may_approve, self.approve),
-            "decline": Update(Approval, self._may_decline, self.decline),
-            "resolve": Update(Resolution, self._may_resolve, self.resolve),
-            "confirm_node_down": Update(NodeDown, self._may_confirm_node_down, self.confirm_node_down),
-            "abort": Update(SignedReason, self._may_abort, self.abort),
-        }
-
-    @approve.validator
-    def _may_approve(self, approval: RecoveryApproval) -> None:
-        self._run.questions.must_wait_for("approve")
-        target = self._run.target
-        if approval.confirm.strip() not in (
-            target.stateful_set,
-            f"{target.user_cluster}/{target.stateful_set}",
-        ):
-            raise ApplicationError(
-                f"a recovery may lose writes: to approve it, set confirm to {target.stateful_set}"
-            )
-
-    @decline.validator
-    def _may_decline(self, approval: Approval) -> None:
-        del approval
-        self._run.questions.must_wait_for("decline")
-
-    @resolve.validator
-    def _may_resolve(self, resolution: Resolution) -> None:
-        self._run.questions.must_wait_for(f"resolve {resolution.choice.value}")
-
-    @confirm_node_down.validator
-    def _may_confirm_node_down(self, reason: NodeDown) -> None:
-        del reason
-        self._run.questions.must_wait_for("confirm_node_down")
-
-    @abort.validator
-    def _may_abort(self, reason: SignedReason) -> None:
-        del reason
-        if outcome := self._run.report.outcome:
+    def check_answer(self, name: str, answer: Input) -> None:
+        """An approval must name etcd's StatefulSet. `abort` needs no open question, and rolls back until the switch."""
+        if name != "abort":
+            super().check_answer(name, answer)
+        elif outcome := self._run.report.outcome:
             raise ApplicationError(f"this recovery has ended: {outcome.value}")
+        if isinstance(answer, RecoveryApproval):
+            wanted = self._run.target.stateful_set
+            if answer.confirm.strip() not in (wanted, f"{self._run.target.user_cluster}/{wanted}"):
+                raise ApplicationError(f"a recovery may lose writes: to approve it, set confirm to {wanted}")

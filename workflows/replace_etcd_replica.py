@@ -1,27 +1,29 @@
 """`ReplaceEtcdReplica`: plan, wait for approval, run the runbook, and roll back or hold when a step fails.
 
-The runbook itself is in `replacement/runbook.py`. This file also has the workflow's query and updates.
+The runbook itself is in `replacement/runbook.py`. The updates and signals are in `engine/answers.py`.
 """
 
 import asyncio
+from types import MappingProxyType
 from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 from workflows.engine import versions
+from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.input import accept
 from workflows.engine.parent import Parent
-from workflows.engine.signals import Update
 from workflows.replacement import planning
 from workflows.replacement.run import Run
 from workflows.replacement.runbook import replace_member
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import ApprovedPlan
-    from replace_etcd.models.request import Approval, NodeDown, ReplacementRequest, Resolution, SignedReason
+    from replace_etcd.models.request import ReplacementRequest, SignedReason
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 
 MAX_UTILITY_POD_RECREATIONS = 3
@@ -29,11 +31,15 @@ MAX_UTILITY_POD_RECREATIONS = 3
 
 
 @workflow.defn(name="ReplaceEtcdReplica")
-class ReplaceEtcdReplica:
+class ReplaceEtcdReplica(TakesAnswers):
     """Replaces one failed etcd replica of one user cluster."""
+
+    ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "abort": SignedReason})
+    abort = update("abort")
 
     def __init__(self) -> None:
         self._run = Run()
+        super().__init__(self._run.questions, self._run.report.rejections)
         self._utility_pods_lost = 0
 
     @workflow.run
@@ -43,7 +49,7 @@ class ReplaceEtcdReplica:
         Only `ReplaceFailedReplicas` passes `approved`, after people have approved this plan together with others.
         """
         self._run.report.begin(accept(ReplacementRequest, submitted))
-        self._run.report.signals.listen(self._updates())
+        self.listen()
         parent = self._run.audit.parent = self._run.recovery.parent = Parent(approved) if approved else None
         # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
         work = asyncio.create_task(self._replace_and_conclude_audit(parent))
@@ -122,61 +128,9 @@ class ReplaceEtcdReplica:
         """Return the phase, the steps so far, and the open question."""
         return self._run.report.progress()
 
-    @workflow.update(name="approve")
-    async def approve(self, approval: Approval) -> None:
-        """Approve the plan of a replacement that waits for approval."""
-        self._run.questions.approve(approval)
-
-    @workflow.update(name="decline")
-    async def decline(self, approval: Approval) -> None:
-        """Decline the plan of a replacement that waits for approval."""
-        self._run.questions.decline(approval)
-
-    @workflow.update(name="resolve")
-    async def resolve(self, resolution: Resolution) -> None:
-        """End a hold: `retry` checks again and continues, `abandon` leaves the replacement incomplete."""
-        self._run.questions.resolve(resolution)
-
-    @workflow.update(name="confirm_node_down")
-    async def confirm_node_down(self, reason: NodeDown) -> None:
-        """Confirm that the machine of the failed replica is off, so that its pod may be deleted by force."""
-        self._run.questions.confirm_node_down(reason)
-
-    @workflow.update(name="abort")
-    async def abort(self, reason: SignedReason) -> None:
-        """Stop the replacement. Before the removal it rolls back; after the removal it runs to its end."""
-        self._run.questions.abort(reason)
-
-    def _updates(self) -> dict[str, Update]:
-        return {
-            "approve": Update(Approval, self._may_approve, self.approve),
-            "decline": Update(Approval, self._may_decline, self.decline),
-            "resolve": Update(Resolution, self._may_resolve, self.resolve),
-            "confirm_node_down": Update(NodeDown, self._may_confirm_node_down, self.confirm_node_down),
-            "abort": Update(SignedReason, self._may_abort, self.abort),
-        }
-
-    @approve.validator
-    def _may_approve(self, approval: Approval) -> None:
-        del approval
-        self._run.questions.must_wait_for("approve")
-
-    @decline.validator
-    def _may_decline(self, approval: Approval) -> None:
-        del approval
-        self._run.questions.must_wait_for("decline")
-
-    @resolve.validator
-    def _may_resolve(self, resolution: Resolution) -> None:
-        self._run.questions.must_wait_for(f"resolve {resolution.choice.value}")
-
-    @confirm_node_down.validator
-    def _may_confirm_node_down(self, reason: NodeDown) -> None:
-        del reason
-        self._run.questions.must_wait_for("confirm_node_down")
-
-    @abort.validator
-    def _may_abort(self, reason: SignedReason) -> None:
-        del reason
-        if outcome := self._run.report.outcome:
+    def check_answer(self, name: str, answer: Input) -> None:
+        """`abort` needs no open question. Before the removal it rolls back; after the removal the run continues."""
+        if name != "abort":
+            super().check_answer(name, answer)
+        elif outcome := self._run.report.outcome:
             raise ApplicationError(f"this replacement has ended: {outcome.value}")

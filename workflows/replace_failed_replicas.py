@@ -10,11 +10,11 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
+from workflows.engine.answers import Rejections, TakesAnswers
 from workflows.engine.audit import AuditTrail
 from workflows.engine.input import accept
 from workflows.engine.questions import APPROVAL
 from workflows.engine.report import ERROR_TYPES
-from workflows.engine.signals import AnswerSignals, Update
 from workflows.fleet.approval import FleetApproval
 from workflows.fleet.replicas import FailedReplicas
 
@@ -36,7 +36,6 @@ with workflow.unsafe.imports_passed_through():
     )
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.request import Approval, NodeDown, Resolution
     from replace_etcd.models.result import Outcome, Overview, Progress
     from replace_etcd.temporal.details import rejection
     from replace_etcd.temporal.failed_replicas import page
@@ -50,7 +49,7 @@ MAX_HISTORY_EVENTS = 8_000
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
-class ReplaceFailedReplicas:
+class ReplaceFailedReplicas(TakesAnswers):
     """Replaces the failed replicas of many user clusters, a few at a time."""
 
     @workflow.init
@@ -60,7 +59,7 @@ class ReplaceFailedReplicas:
         self._audit = AuditTrail(self._publish)
         self._replicas = FailedReplicas(state, self._audit_replica)
         self._approval = FleetApproval(self._replicas, self._audit, self._publish)
-        self._signals = AnswerSignals(self._audit, self._publish)
+        super().__init__(self._approval, Rejections(self._audit, self._publish))
         self._outcome: Outcome | None = None
         self._reason = ""
 
@@ -71,7 +70,7 @@ class ReplaceFailedReplicas:
         where = request.node or "the admin cluster"
         self._audit.begin_about(request, where, None, told=state.told if state else 0)
         self._audit_replica_count()
-        self._signals.listen(self._updates())
+        self.listen()
         # The work has a task of its own, so that a cancellation does not look like a failed step.
         work = asyncio.create_task(self._find_and_replace())
         try:
@@ -179,7 +178,7 @@ class ReplaceFailedReplicas:
         rows, approval = self._replicas.state.replicas, self._approval
         reason = approval.open.why if approval.open else self._reason
         shown = page(workflow.info().workflow_id, rows, reason=reason, choices=approval.choices)
-        show_page("\n".join([*rejection(self._signals.rejection), shown]))
+        show_page("\n".join([*rejection(self._rejections.last), shown]))
 
     @workflow.query(name="progress")
     def progress(self) -> Progress:
@@ -195,7 +194,7 @@ class ReplaceFailedReplicas:
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
             overview=self._overview(),
-            rejected_signal=self._signals.rejection,
+            rejected_signal=self._rejections.last,
         )
 
     def _overview(self) -> Overview:
@@ -217,58 +216,11 @@ class ReplaceFailedReplicas:
         """Return every failed replica with its stage and its outcome."""
         return self._replicas.state.replicas
 
-    @workflow.update(name="approve")
-    async def approve(self, approval: Approval) -> None:
-        """Approve the plans of all replicas."""
-        self._approval.approve(approval)
-
-    @workflow.update(name="decline")
-    async def decline(self, approval: Approval) -> None:
-        """Decline the plans, so that no replica is replaced."""
-        self._approval.decline(approval)
-
-    @workflow.update(name="resolve")
-    async def resolve(self, resolution: Resolution) -> None:
-        """End a hold: `retry` starts the remaining replacements, and `abandon` ends the run."""
-        self._approval.resolve(resolution)
-
-    @workflow.update(name="confirm_node_down")
-    async def confirm_node_down(self, reason: NodeDown) -> None:
-        """Confirm that the machine is off, for every replica on that node."""
-        self._approval.confirm_node_down(reason)
-
     @workflow.signal(name="replica_told")
     def replica_told(self, told: ReplicaEvent) -> None:
         """Receive the report that a child is on hold, or has ended."""
         self._replicas.note_event(told)
         self._publish()
-
-    def _updates(self) -> dict[str, Update]:
-        return {
-            "approve": Update(Approval, self._may_approve, self.approve),
-            "decline": Update(Approval, self._may_decline, self.decline),
-            "resolve": Update(Resolution, self._may_resolve, self.resolve),
-            "confirm_node_down": Update(NodeDown, self._may_confirm_node_down, self.confirm_node_down),
-        }
-
-    @approve.validator
-    def _may_approve(self, approval: Approval) -> None:
-        del approval
-        self._approval.must_wait_for("approve")
-
-    @decline.validator
-    def _may_decline(self, approval: Approval) -> None:
-        del approval
-        self._approval.must_wait_for("decline")
-
-    @resolve.validator
-    def _may_resolve(self, resolution: Resolution) -> None:
-        self._approval.must_wait_for(f"resolve {resolution.choice.value}")
-
-    @confirm_node_down.validator
-    def _may_confirm_node_down(self, reason: NodeDown) -> None:
-        del reason
-        self._approval.must_wait_for("confirm_node_down")
 
 
 def _history_is_long() -> bool:

@@ -1,11 +1,15 @@
 """The commands with which an operator answers a waiting replacement, as the Web UI and the command line show them."""
 
 import json
+import re
+import shlex
 from dataclasses import dataclass, replace
 
-from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
+from replace_etcd.models import recovery
+from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 
 REPLACEMENT_PREFIX = "replace-etcd."
+REPLACEMENT_TYPE = "ReplaceEtcdReplica"
 
 
 @dataclass(frozen=True)
@@ -62,37 +66,49 @@ RECOVERY_ANSWERS = ANSWERS | {
 }
 
 
-def answers_of(workflow_id: str) -> dict[str, AnswerCommand]:
+def type_of(request: ReplacementRequest | recovery.RecoveryRequest) -> str:
+    """The type of the workflow that takes this request."""
+    return recovery.WORKFLOW_TYPE if isinstance(request, recovery.RecoveryRequest) else REPLACEMENT_TYPE
+
+
+def is_recovery(workflow_id: str, workflow_type: str = "") -> bool:
+    """Whether a run is a recovery. A run may have any id, so the id counts only if the type is not known."""
+    if workflow_type:
+        return workflow_type == recovery.WORKFLOW_TYPE
+    return workflow_id.startswith(recovery.ID_PREFIX)
+
+
+def answers_of(workflow_id: str, workflow_type: str = "") -> dict[str, AnswerCommand]:
     """The answers of a recovery, or else of a replacement."""
-    return RECOVERY_ANSWERS if workflow_id.startswith(RECOVERY_PREFIX) else ANSWERS
+    return RECOVERY_ANSWERS if is_recovery(workflow_id, workflow_type) else ANSWERS
 
 
 def user_cluster_of(workflow_id: str) -> str:
-    """The shortest name for the command line: the user cluster, or the workflow id.
+    """The shortest name for the command line, quoted for the shell: the user cluster, or the workflow id.
 
     The workflow id is used for a plan, a recovery and a named admin cluster, because it identifies the same run
     whatever the shell's settings are.
     """
     name = workflow_id.removeprefix(REPLACEMENT_PREFIX)
-    return workflow_id if "." in name else name
+    return shlex.quote(name if re.fullmatch(DNS_LABEL, name) else workflow_id)
 
 
-def command(choice: str, workflow_id: str) -> str:
+def command(choice: str, workflow_id: str, workflow_type: str = "") -> str:
     """The `replace-etcd` command that gives this answer."""
-    return f"replace-etcd {answers_of(workflow_id)[choice].command.format(user_cluster_of(workflow_id))}"
+    answer = answers_of(workflow_id, workflow_type)[choice]
+    return f"replace-etcd {answer.command.format(user_cluster_of(workflow_id))}"
 
 
-def temporal_command(choice: str, workflow_id: str) -> str:
+def temporal_command(choice: str, workflow_id: str, workflow_type: str = "") -> str:
     """The `temporal` CLI command that gives this answer."""
-    answer = answers_of(workflow_id)[choice]
+    answer = answers_of(workflow_id, workflow_type)[choice]
     return (
         f"temporal workflow update execute \\\n"
-        f"  --workflow-id {workflow_id} \\\n"
+        f"  --workflow-id {shlex.quote(workflow_id)} \\\n"
         f"  --name {answer.update} --input '{json.dumps(answer.argument)}'"
     )
 
 
-def in_web_ui(choice: str, workflow_id: str) -> str:
+def in_web_ui(answer: AnswerCommand) -> str:
     """How to give this answer in Temporal's Web UI, in Markdown."""
-    answer = answers_of(workflow_id)[choice]
     return f"On this page: *Send an Update* or *Send a Signal*, `{answer.update}`, `{json.dumps(answer.argument)}`"

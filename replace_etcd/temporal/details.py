@@ -16,7 +16,7 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.temporal.answer_commands import answers_of, command, in_web_ui, temporal_command
+from replace_etcd.temporal.answer_commands import answers_of, command, in_web_ui, temporal_command, type_of
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -45,7 +45,7 @@ def details(
     if progress.diagnosis:
         lines += _diagnosis(progress.diagnosis)
     if progress.waiting_for:
-        lines += _question(workflow_id, progress)
+        lines += _question(workflow_id, type_of(request), progress)
     elif progress.reason:
         lines += [_as_code(progress.reason), ""]
     lines += _checklist(progress)
@@ -87,7 +87,7 @@ def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
     return lines
 
 
-def _question(workflow_id: str, progress: Progress) -> list[str]:
+def _question(workflow_id: str, workflow_type: str, progress: Progress) -> list[str]:
     """Render the pending question, and the commands for each possible answer."""
     waits = WAITS.get(progress.waiting_for or "", f"Waits for {progress.waiting_for}")
     lines = [f"**{waits}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
@@ -97,9 +97,10 @@ def _question(workflow_id: str, progress: Progress) -> list[str]:
             lines += [f"> {each}" for each in quoted]
         lines.append("")
     for choice in progress.choices:
-        lines += [f"**{choice}**: {answers_of(workflow_id)[choice].meaning}", "", "```"]
-        lines += [command(choice, workflow_id), temporal_command(choice, workflow_id), "```", ""]
-        lines += [in_web_ui(choice, workflow_id), ""]
+        answer = answers_of(workflow_id, workflow_type)[choice]
+        commands = [each(choice, workflow_id, workflow_type) for each in (command, temporal_command)]
+        lines += [f"**{choice}**: {answer.meaning}", "", *_block("\n".join(commands).splitlines()), ""]
+        lines += [in_web_ui(answer), ""]
     return lines
 
 
@@ -252,7 +253,7 @@ def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementReq
     return f"invalid input: {'; '.join(problems(error, kind))} (the fields are: {known})"
 
 
-def invalid_answer(error: ValidationError, kind: type[BaseModel], name: str, workflow_id: str) -> str:
+def invalid_answer(error: ValidationError, kind: type[BaseModel], name: str, workflow_type: str) -> str:
     """Return the error message for an answer with invalid data: an example, and each invalid field."""
-    example = next(each.argument for each in answers_of(workflow_id).values() if each.update == name)
+    example = next(each.argument for each in answers_of("", workflow_type).values() if each.update == name)
     return f"send data such as {json.dumps(example)}; {'; '.join(problems(error, kind))}"

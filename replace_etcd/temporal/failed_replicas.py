@@ -24,7 +24,7 @@ def page(
             "```",
             command(choice, workflow_id),
             "```",
-            in_web_ui(choice, workflow_id),
+            in_web_ui(ANSWERS[choice]),
             "",
         ]
     lines += ["| user cluster | replica | node | state | |", "|---|---|---|---|---|"]

@@ -54,6 +54,8 @@ def describe_workflow(kind):
     for sort in ("queries", "signals", "updates"):
         handlers = getattr(definition, sort)
         described[sort] = {str(name): types_of(handler) for name, handler in handlers.items()}
+    for name, argument in getattr(kind, "ANSWERS", {}).items():  # these validate their data themselves, too
+        described["updates"][name]["takes"] = [schema(argument)]
     return str(definition.name), described | {"task_queues": []}
 
 

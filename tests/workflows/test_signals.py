@@ -37,6 +37,7 @@ async def test_signal_approves(scripted, field):
         ("approve", ["ann"], 'send data such as {"approver": "YOU"}'),
         ("decline", [{"approver": "ann", "coment": ""}], "did you mean comment"),
         ("resolve", [{"choice": "retry", "approver": "ann"}], "does not wait for resolve retry"),
+        ("retry", [{"by": "ann"}], "has no answer retry; send one of: approve, decline, resolve"),
     ],
 )
 async def test_rejected_signal_shows_in_the_progress_the_page_and_the_audit(scripted, name, data, why):

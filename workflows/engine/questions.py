@@ -1,4 +1,4 @@
-"""The questions that a replacement asks people, and their answers, which arrive as workflow updates."""
+"""The questions that a replacement asks people, and their answers, which `answers.py` receives."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

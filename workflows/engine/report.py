@@ -7,9 +7,9 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 from workflows.engine.activities import start
+from workflows.engine.answers import Rejections
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import APPROVAL, Questions
-from workflows.engine.signals import AnswerSignals
 from workflows.engine.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
@@ -48,7 +48,7 @@ class Report:
         self._steps = steps
         self._questions = questions
         self._audit = audit
-        self.signals = AnswerSignals(audit, self.show)
+        self.rejections = Rejections(audit, self.show)
         self.request: ReplacementRequest | RecoveryRequest  # set as soon as the input is accepted
         self.plan: Plan | None = None
         self.snapshot: Snapshot | None = None
@@ -98,7 +98,7 @@ class Report:
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],
             overview=Overview(changes=changes_of(to_approve)) if to_approve else None,
-            rejected_signal=self.signals.rejection,
+            rejected_signal=self.rejections.last,
         )
 
     async def end_as_cancelled(self, what: str) -> NoReturn:

@@ -91,8 +91,7 @@ class TestContract:
             one.partition("{")[0]: one.partition("{")[2].strip("}") for one in quoted(text) if "{" in one
         }
         assert set(documented) == set(definition().updates)
-        for name, update in definition().updates.items():
-            (taken,) = update.arg_types or []
+        for name, taken in ReplaceEtcdReplica.ANSWERS.items():
             fields = re.sub(r": [^,]+", "", documented[str(name)]).split(", ")
             assert fields == list(TypeAdapter(taken).json_schema()["properties"])
 

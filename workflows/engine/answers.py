@@ -1,0 +1,130 @@
+"""Takes people's answers to a workflow, as updates and as signals: `tctl` has no updates.
+
+The handlers take any data and validate it themselves, because the SDK would reject invalid data with a traceback. A
+signal passes the update's checks. Its sender hears no rejection, so the run shows the rejection and audits it.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, ClassVar, NoReturn, Protocol
+
+from pydantic import ValidationError
+from temporalio import workflow
+from temporalio.common import RawValue
+from temporalio.exceptions import ApplicationError
+
+from workflows.engine import versions
+from workflows.engine.audit import AuditTrail
+
+with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models import Input
+    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.request import Approval, NodeDown, Resolution
+    from replace_etcd.temporal.details import invalid_answer
+
+LONGEST_NAME, LONGEST_REJECTION = 80, 1000
+
+
+class Asker(Protocol):
+    """The questions of a run. It also has a method that accepts each answer, with the answer's name."""
+
+    def must_wait_for(self, choice: str) -> None:
+        """Raise `ApplicationError` unless the run accepts this choice now."""
+
+
+class Rejections:
+    """Shows and audits the signals that a run has rejected."""
+
+    def __init__(self, audit: AuditTrail, changed: Callable[[], None]) -> None:
+        self._audit = audit
+        self._changed = changed
+        self.last = ""
+        """Why the last signal was rejected; empty once an answer is accepted."""
+
+    def note(self, name: str, by: str, why: str) -> None:
+        """Note a rejected signal."""
+        name, why = name[:LONGEST_NAME], why[:LONGEST_REJECTION]
+        self.last = f"the signal {name} was rejected: {why}"
+        self._audit.note(EventKind.REJECTED, update=name, by=by, why=why)
+        self._audit.deliver()
+        self._changed()
+
+
+def update(name: str) -> Any:
+    """Define the update for one of the answers in a workflow's `ANSWERS`."""
+
+    async def handle(self: Any, data: Any = None, *_: Any) -> None:
+        self.accept_answer(name, self.read_answer(name, data))
+
+    def validate(self: Any, data: Any = None, *_: Any) -> None:
+        self.check_answer(name, self.read_answer(name, data))
+
+    handler = workflow.update(name=name)(handle)
+    handler.validator(validate)
+    return handler
+
+
+class TakesAnswers:
+    """The base of the workflows that ask people."""
+
+    ANSWERS: ClassVar[Mapping[str, type[Input]]] = {
+        "approve": Approval,
+        "decline": Approval,
+        "resolve": Resolution,
+        "confirm_node_down": NodeDown,
+    }
+    """The data of each update, and of the signal with the same name."""
+    approve = update("approve")
+    decline = update("decline")
+    resolve = update("resolve")
+    confirm_node_down = update("confirm_node_down")
+
+    def __init__(self, asker: Asker, rejections: Rejections) -> None:
+        self._asker = asker
+        self._rejections = rejections
+
+    def listen(self) -> None:
+        """Take signals from now on, also those that have arrived already."""
+        for name in self.ANSWERS:
+            workflow.set_signal_handler(name, partial(self._receive, name))
+        workflow.set_dynamic_signal_handler(self._receive_unknown)
+        workflow.set_dynamic_update_handler(self._reject_unknown, validator=self._reject_unknown)
+
+    def read_answer(self, name: str, data: Any) -> Input:
+        """Return the validated answer, or raise `InvalidInput` with an example of the data."""
+        if name not in self.ANSWERS:
+            self._reject_unknown(name, ())
+        try:
+            return self.ANSWERS[name].model_validate({} if data is None else data)
+        except ValidationError as error:
+            why = invalid_answer(error, self.ANSWERS[name], name, workflow.info().workflow_type)
+            raise ApplicationError(why, type="InvalidInput") from None
+
+    def check_answer(self, name: str, answer: Input) -> None:
+        """Raise `ApplicationError` unless the run accepts this answer now."""
+        self._asker.must_wait_for(f"{name} {answer.choice.value}" if isinstance(answer, Resolution) else name)
+
+    def accept_answer(self, name: str, answer: Input) -> None:
+        """Act on an answer that has passed the checks."""
+        self._rejections.last = ""
+        getattr(self._asker, name)(answer)
+
+    def _receive(self, name: str, data: Any = None, *_: Any) -> None:
+        if not versions.signals_are_answers():
+            return
+        by = ""
+        try:
+            answer = self.read_answer(name, data)
+            by = getattr(answer, "by", "") or getattr(answer, "approver", "")
+            self.check_answer(name, answer)
+        except ApplicationError as error:
+            self._rejections.note(name, by, error.message)
+        else:
+            self.accept_answer(name, answer)
+
+    def _receive_unknown(self, name: str, _: Sequence[RawValue]) -> None:
+        self._receive(name)
+
+    def _reject_unknown(self, name: str, _: Sequence[RawValue]) -> NoReturn:
+        known = ", ".join(self.ANSWERS)
+        raise ApplicationError(f"this run has no answer {name[:LONGEST_NAME]}; send one of: {known}")
