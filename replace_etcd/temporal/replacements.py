@@ -335,7 +335,9 @@ async def _failure_text(described: WorkflowExecutionDescription, failure: Failur
     return error.message if isinstance(error, FailureError) else str(error)
 
 
-async def answer(run: Handle, update: str, argument: Input, *, within: timedelta) -> None:
+async def answer(
+    run: Handle, update: str, argument: Input, *, within: timedelta, update_id: str | None = None
+) -> None:
     """Send an update (`approve`, `decline`, `resolve`, `abort`, `confirm_node_down`).
 
     Raises `AnswerRejected` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker
@@ -345,7 +347,7 @@ async def answer(run: Handle, update: str, argument: Input, *, within: timedelta
     try:
         # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
         async with asyncio.timeout(seconds):
-            await run.execute_update(update, argument)
+            await run.execute_update(update, argument, id=update_id)
     except WorkflowUpdateFailedError as error:
         raise AnswerRejected(str(error.cause)) from None
     except WorkflowUpdateRPCTimeoutOrCancelledError as error:

@@ -15,6 +15,8 @@ from temporalio.exceptions import ApplicationError
 
 from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
+from workflows.engine.questions import Question
+from workflows.engine.shown_question import must_be_shown
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
@@ -27,6 +29,8 @@ LONGEST_NAME, LONGEST_REJECTION = 80, 1000
 
 class Asker(Protocol):
     """The questions of a run. It also has a method that accepts each answer, with the answer's name."""
+
+    open: Question | None
 
     def must_wait_for(self, choice: str) -> None:
         """Raise `ApplicationError` unless the run accepts this choice now."""
@@ -57,6 +61,7 @@ def update(name: str) -> Any:
         self.accept_answer(name, self.read_answer(name, data))
 
     def validate(self: Any, data: Any = None, *_: Any) -> None:
+        must_be_shown(self._asker.open.deadline if self._asker.open else None)
         self.check_answer(name, self.read_answer(name, data))
 
     handler = workflow.update(name=name)(handle)
