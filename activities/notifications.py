@@ -12,6 +12,7 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models.notice import Notice
+from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.step import HOUR, report_progress, step
 from replace_etcd.temporal.answer_commands import answers_of, command
@@ -34,6 +35,10 @@ class NotificationActivities:
         """Send the notice to every receiver. Fails, and is retried, if a receiver had a temporary error."""
         if self._tools.messenger is None:
             return StepResult(note="nobody to notify: no receiver is set up")
+        task_queue, user_cluster = self._tools.settings.task_queue, input.notice.user_cluster
+        if input.notice.dry_run and await self._tools.runs.is_being_replaced(task_queue, user_cluster):
+            # That run notifies people itself, and its steps make alerts fire.
+            return StepResult(note="the plan is not announced: a replacement is running")
         done = _done_before()
         if done:  # repeated, so that the next attempt sees these receivers too
             report_progress(TAKEN + ", ".join(done))
@@ -52,8 +57,9 @@ class NotificationActivities:
 
     def _with_next_steps(self, notice: Notice) -> Notice:
         """Fill in the link to the run's page, and the commands with which a person goes on."""
-        pages, known = self._tools.settings.notify_link_url.rstrip("/"), answers_of(notice.workflow_id)
-        answers = [command(choice, notice.workflow_id) for choice in notice.choices if choice in known]
+        pages, kind = self._tools.settings.notify_link_url.rstrip("/"), RECOVERY if notice.action else ""
+        known = answers_of(notice.workflow_id, kind)
+        answers = [command(choice, notice.workflow_id, kind) for choice in notice.choices if choice in known]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
         show = shlex.join(["replace-etcd", "status", notice.workflow_id])
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings

@@ -6,7 +6,8 @@ continue-as-new, Temporal no longer reports their results to the workflow.
 
 import asyncio
 
-from temporalio.client import Client
+from temporalio import activity
+from temporalio.client import Client, WorkflowExecution
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from replace_etcd.errors import NotYet
@@ -14,10 +15,10 @@ from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, 
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference
 from replace_etcd.step import step
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
-from replace_etcd.temporal.search_attributes import FAILED_REPLICA
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER
 
 TURN_SECONDS = 60.0
 
@@ -31,19 +32,26 @@ class ReplacementRunActivities:
 
     @step(attempt=30, total=120)
     async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
-        """Find the replacements of these user clusters that are running now."""
+        """Find the replacements of these user clusters that are running now, whatever their workflow ids are."""
         query = f"WorkflowType = '{replacements.WORKFLOW}' AND ExecutionStatus = 'Running'"
         prefix = prefix_of(REPLACEMENT_PREFIX, self._admin_cluster)
         names = {f"{prefix}{name}": name for name in question.user_clusters}
-        running = [run async for run in self._client.list_workflows(query) if run.id in names]
-        replicas = {
-            names[run.id]: replica
-            for run in running
-            if (replica := run.typed_search_attributes.get(FAILED_REPLICA))
-        }
+        wanted, running = set(question.user_clusters), dict[str, WorkflowExecution]()
+        async for run in self._client.list_workflows(query):
+            name = run.typed_search_attributes.get(USER_CLUSTER) or ""
+            if run.id in names:
+                running[names[run.id]] = run
+            elif (
+                name in wanted
+                and run.task_queue == activity.info().task_queue
+                and not (await any_id.request_of(self._client, run)).get("dry_run")
+            ):
+                running.setdefault(name, run)
+        replicas = {name: run.typed_search_attributes.get(FAILED_REPLICA) for name, run in running.items()}
         return RunningReplacements(
-            run_ids={names[run.id]: run.run_id for run in running},
-            replicas=replicas,
+            run_ids={name: run.run_id for name, run in running.items()},
+            replicas={name: replica for name, replica in replicas.items() if replica},
+            workflow_ids={name: run.id for name, run in running.items() if run.id not in names},
             admin_cluster=self._admin_cluster,
         )
 

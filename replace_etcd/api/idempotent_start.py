@@ -28,6 +28,7 @@ from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.any_id import literal
 
 MEMO = "request_key"
 OTHER_START_TIMEOUT_SECONDS = 9.0
@@ -237,7 +238,7 @@ async def _find_newest_run(client: Client, workflow_id: str, key: Key) -> str | 
 async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str | None:
     """Search all runs of the workflow id, not only the newest, for the run that this key started."""
     async with temporal_errors():
-        async for run in services.client.list_workflows(f"WorkflowId = '{workflow_id}'"):
+        async for run in services.client.list_workflows(f"WorkflowId = {literal(workflow_id)}"):
             if (await run.memo()).get(MEMO) == key.text:
                 return run.run_id
     return None

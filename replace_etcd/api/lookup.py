@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import io
-import re
 from dataclasses import dataclass
 
 from temporalio.client import WorkflowExecutionDescription, WorkflowExecutionStatus
-from temporalio.service import RPCError, RPCStatusCode
+from temporalio.service import RPCError
 
 from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services
@@ -20,16 +19,19 @@ from replace_etcd.audit.spreadsheet import write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.audit.year import Year, year_of
-from replace_etcd.models import recovery
-from replace_etcd.temporal import replacements
+from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.temporal import any_id, replacements
 
-UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-TEMPORAL_TIMEOUT_SECONDS = 5.0
+UUID = any_id.UUID
+TEMPORAL_TIMEOUT_SECONDS = 5.0 + any_id.TIMEOUT.total_seconds()
 
 
 @dataclass(frozen=True)
 class FoundRun:
-    """One run, with Temporal's description and the audit's details; at least one of the two is set."""
+    """One run, with Temporal's description and the audit's details; at least one of the two is set.
+
+    If the run has continued as new, `described` is the run that continues it, which takes queries and updates.
+    """
 
     workflow_id: str
     run_id: str
@@ -90,11 +92,30 @@ def _check(services: Services, filters: Filters) -> None:
         services.of(filters.admin_cluster)
 
 
+def is_user_cluster(name: str) -> bool:
+    """Whether a name can be a user cluster. A UUID is a run id or a workflow id."""
+    return replacements.is_user_cluster(name) and not UUID.fullmatch(name)
+
+
 async def find_details(services: Services, name: str) -> ReplacementDetails:
     """The details of a replacement from the audit; 404 if the audit does not have it."""
-    wanted = name if UUID.fullmatch(name) else replacements.workflow_id_of(name)
+    chosen, wanted = _in_admin_cluster(services, name)
+
+    def read(store: AuditStore) -> ReplacementDetails | None:
+        usual = [replacements.workflow_id_of(wanted, chosen.admin_cluster)]
+        newest = is_user_cluster(wanted) and store.newest_of(
+            wanted, chosen.admin_cluster, usual, recoveries=False
+        )
+        found = store.show(newest or store.find(wanted) or "")
+        # A user cluster without runs must not be taken for the prefix of a run id.
+        return (
+            found
+            if found and (newest or wanted in (found.replacement.run_id, found.replacement.workflow_id))
+            else None
+        )
+
     try:
-        details = await services.audit.ask(lambda store: store.show(store.find(wanted) or ""))
+        details = await services.audit.ask(read)
     except AuditUnavailable as error:
         raise unavailable(str(error)) from error
     if details is None:
@@ -109,17 +130,24 @@ async def find(services: Services, name: str) -> FoundRun:
     503.
     """
     errors: list[str] = []
-    details = await _find_details(services, name, errors)
-    described = await _describe(services, name, details, errors)
-    if described is not None and (details is None or details.replacement.run_id != described.run_id):
-        details = await _find_details(services, described.run_id, errors)
-    if described is not None:
-        return FoundRun(described.id, described.run_id, described, details)
+    details = await _find_details(services, name, errors) if UUID.fullmatch(name) else None
+    if described := await _describe(services, name, details, errors):
+        run_id = _audited_as(described)
+        if details is None or details.replacement.run_id != run_id:
+            details = await _find_details(services, run_id, errors)
+        return FoundRun(described.id, run_id, described, details)
+    details = details or await _find_details(services, name, errors)
     if details is not None and not (errors and details.replacement.outcome is None):
         return FoundRun(details.replacement.workflow_id, details.replacement.run_id, None, details)
     if errors:
         raise unavailable("; ".join(dict.fromkeys(errors)))
     raise not_found(f"there is no replacement {name}; GET /v1/replacements lists all")
+
+
+def _audited_as(run: WorkflowExecutionDescription) -> str:
+    """The run's id in the audit, where the run of a whole node keeps its first id when it continues as new."""
+    is_fleet = run.workflow_type == failed_replicas.WORKFLOW_TYPE
+    return (is_fleet and run.raw_info.first_run_id) or run.run_id
 
 
 def admin_cluster_of(services: Services, found: FoundRun) -> str:
@@ -141,28 +169,33 @@ async def _describe(
     services: Services, name: str, details: ReplacementDetails | None, errors: list[str]
 ) -> WorkflowExecutionDescription | None:
     """Temporal's description of the run; None if it is not found, cannot be read, or is of another workflow type."""
-    run_id = name if UUID.fullmatch(name) else None
     try:
         async with asyncio.timeout(TEMPORAL_TIMEOUT_SECONDS):
-            if run_id is None:
-                workflow_id: str | None = replacements.workflow_id_of(name)
-            elif details is not None:
-                workflow_id = details.replacement.workflow_id
-            else:
-                workflow_id = await _workflow_of(services, run_id)
-            if workflow_id is None:
-                return None
-            described = await services.client.get_workflow_handle(workflow_id, run_id=run_id).describe()
+            found = await _in_temporal(services, name, details)
+            return found and await any_id.last_of_chain(services.client, found)
     except (RPCError, TimeoutError) as error:
-        if not (isinstance(error, RPCError) and error.status is RPCStatusCode.NOT_FOUND):
-            errors.append(f"Temporal does not answer: {error or 'timeout'}")
+        errors.append(f"Temporal does not answer: {error or 'timeout'}")
         return None
-    return described if described.workflow_type in replacements.WORKFLOWS else None
 
 
-async def _workflow_of(services: Services, run_id: str) -> str | None:
-    """Search Temporal for the workflow id of a run that is not in the audit."""
-    query = f"{replacements.OF_WORKFLOWS} AND RunId = '{run_id}'"
-    async for run in services.client.list_workflows(query, limit=1):
-        return run.id
-    return None
+async def _in_temporal(
+    services: Services, name: str, details: ReplacementDetails | None
+) -> WorkflowExecutionDescription | None:
+    if details is not None and details.replacement.run_id == name:
+        return await any_id.describe(services.client, details.replacement.workflow_id, name)
+    services, name = _in_admin_cluster(services, name)
+    if is_user_cluster(name) and (
+        found := await replacements.of_user_cluster(
+            services.client, name, services.admin_cluster, services.task_queue, [replacements.WORKFLOW]
+        )
+    ):
+        return found
+    return await any_id.with_id(services.client, name)
+
+
+def _in_admin_cluster(services: Services, name: str) -> tuple[Services, str]:
+    """Split `ADMIN_CLUSTER/USER_CLUSTER`; any other name belongs to the default admin cluster."""
+    admin_cluster, slash, user_cluster = name.partition("/")
+    if slash and admin_cluster in services.task_queues:
+        return services.of(admin_cluster), user_cluster
+    return services, name

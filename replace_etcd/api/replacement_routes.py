@@ -30,7 +30,8 @@ router = APIRouter(
 PathId = Annotated[
     str,
     Path(
-        pattern=r"^[A-Za-z0-9][A-Za-z0-9.-]{0,254}$",
+        pattern=r"^[^\x00-\x1f\x7f/]+$",
+        max_length=1000,
         description="id of a run, as a start returns it; a user cluster or workflow id means its newest run",
         examples=["019abc2e-8b1f-7c52-9d6e-2f4a6c0d9e11", "user-cluster-1"],
     ),
@@ -43,11 +44,11 @@ AdminCluster = Annotated[
 async def _id_in_admin_cluster(
     services: InjectedServices, id: PathId, admin_cluster: AdminCluster = None
 ) -> str:
-    """Turn a user cluster into its workflow id if its admin cluster is named; run and workflow ids stay as they are."""
-    if "." in id or lookup.UUID.fullmatch(id):
+    """Turn a user cluster into `ADMIN_CLUSTER/USER_CLUSTER` if its admin cluster is named; ids stay as they are."""
+    if not lookup.is_user_cluster(id):
         return id
     chosen = services.of(admin_cluster).admin_cluster
-    return replacements.workflow_id_of(id, chosen) if chosen else id
+    return f"{chosen}/{id}" if chosen else id
 
 
 Id = Annotated[str, Depends(_id_in_admin_cluster)]

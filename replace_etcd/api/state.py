@@ -88,8 +88,8 @@ def _from_audit(found: FoundRun) -> ReplacementState:
 
 
 async def _of_running(services: Services, found: FoundRun) -> ReplacementState:
-    run = replacements.handle(services.client, found.workflow_id, found.run_id)
     described = found.described
+    run = replacements.handle(services.client, found.workflow_id, described.run_id if described else None)
     has_worker = described is not None and await replacements.has_worker(
         services.client, described.task_queue
     )

@@ -55,13 +55,17 @@ def find_run(connection: Connection, names: Sequence[str]) -> str | None:
     An id begins with the time, so a plan and the replacement after it share eight characters: the replacement wins.
     """
     for name in names:
-        newest = _newest_first(first.c.workflow_id == name).limit(1)
-        if found := connection.execute(newest).scalar():
-            return str(found)
+        if found := newest_with_id(connection, name):
+            return found
     runs = runs_beginning_with(connection, names[0])
     if len(runs) > 1:
         runs = runs_beginning_with(connection, names[0], ~_is_plan())
     return runs[0] if len(runs) == 1 else None
+
+
+def newest_with_id(connection: Connection, workflow_id: str) -> str | None:
+    """The id of the newest run of a workflow id."""
+    return connection.execute(_newest_first(first.c.workflow_id == workflow_id).limit(1)).scalar()
 
 
 def runs_beginning_with(connection: Connection, prefix: str, *conditions: ColumnElement[bool]) -> list[str]:

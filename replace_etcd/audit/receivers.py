@@ -15,6 +15,7 @@ from typing import Any, Self
 import aiohttp
 
 from replace_etcd.audit.log import DeliveryResult
+from replace_etcd.models import failed_replicas, recovery
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.proxies import proxy_for
@@ -135,7 +136,7 @@ def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict
     key = (
         _plan_keys(notice, admin_cluster)[notice.event]
         if notice.dry_run
-        else _dedup_key(notice.workflow_id, notice.event)
+        else _dedup_key(_usual_id(notice, admin_cluster), notice.event)
     )
     dedup = {"routing_key": routing_key, "dedup_key": key}
     if notice.has_ended_well:
@@ -158,6 +159,14 @@ def _dedup_key(workflow_id: str, event: WaitReason | Outcome) -> str:
     return f"replace-etcd/{workflow_id}" + (f"/{event.value}" if event in OWN_ALERT else "")
 
 
+def _usual_id(notice: Notice, admin_cluster: str) -> str:
+    """The run's workflow id, unless a person chose it: the user cluster's next run has to resolve the alert."""
+    if notice.workflow_id.startswith((REPLACEMENT_PREFIX, recovery.ID_PREFIX, failed_replicas.ID_PREFIX)):
+        return notice.workflow_id
+    prefix = recovery.ID_PREFIX if notice.action else REPLACEMENT_PREFIX
+    return f"{prefix_of(prefix, admin_cluster)}{notice.user_cluster}"
+
+
 def _plan_keys(notice: Notice, admin_cluster: str) -> dict[WaitReason | Outcome, str]:
     """Each plan has a workflow id of its own, so its alert is named after the replacement, whose end resolves it."""
     replacement = f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{notice.user_cluster}"
@@ -168,7 +177,12 @@ def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -
     """A good outcome resolves every alert of the user cluster; PagerDuty ignores a key that has no open alert."""
     if not notice.has_ended_well:
         return []
-    keys = [_dedup_key(notice.workflow_id, event) for event in OWN_ALERT]
+    usual = _usual_id(notice, admin_cluster)
+    keys = [_dedup_key(usual, event) for event in OWN_ALERT]
+    if (
+        usual != notice.workflow_id
+    ):  # a worker of an earlier release may have triggered an alert with this key
+        keys.append(_dedup_key(notice.workflow_id, notice.event))
     keys += _plan_keys(notice, admin_cluster).values()
     return [pagerduty(notice, routing_key) | {"dedup_key": key} for key in keys]
 

@@ -18,6 +18,7 @@ from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails, ReplacementView, details_of
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
 
 __all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
 
@@ -91,6 +92,23 @@ class AuditStore:
         """Resolve a run id, a unique prefix of a run id, or a workflow id to a run id; None if nothing matches."""
         with self._read() as connection:
             return queries.find_run(connection, names)
+
+    def newest_of(
+        self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, recoveries: bool
+    ) -> str | None:
+        """The newest run that has one of the user cluster's usual workflow ids, or another id and is no plan."""
+        with self._read() as connection:
+            usual = [queries.newest_with_id(connection, each) for each in workflow_ids]
+        others = (
+            view.run_id
+            for view in self.each(Filters(user_cluster=user_cluster))
+            if view.admin_cluster == admin_cluster
+            and not view.dry_run
+            and (recoveries or not view.action)
+            and not belongs_to_another_admin_cluster(admin_cluster, view.workflow_id, user_cluster)
+        )
+        found = filter(None, [*usual, next(others, None)])
+        return max(found, key=lambda run_id: self.events_of(run_id)[0].at, default=None)
 
     def runs_beginning_with(self, prefix: str) -> Sequence[str]:
         """The ids of the newest runs that have this prefix."""

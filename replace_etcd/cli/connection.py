@@ -24,7 +24,7 @@ from replace_etcd.models import Input, Message
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.near import did_you_mean
 from replace_etcd.settings import Settings
-from replace_etcd.temporal import replacements, service, worker_queries
+from replace_etcd.temporal import any_id, replacements, service, worker_queries
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.outages import TRANSIENT_STATUSES
@@ -113,10 +113,11 @@ async def temporal_errors() -> AsyncIterator[None]:
 
 
 async def describe(client: Client, name: str) -> WorkflowExecutionDescription:
-    """Describe the run that a user cluster or a workflow id names; raise `CliError` if Temporal has none."""
-    if found := await replacements.find(client, name, settings().admin_cluster):
+    """Describe the run that a user cluster, a workflow id or a run id names; raise `CliError` if there is none."""
+    if found := await replacements.find(client, name, settings().admin_cluster, task_queue()):
         return found
-    workflow_id, known = workflow_id_of(name), []
+    is_id = any_id.UUID.fullmatch(name) or not replacements.is_user_cluster(name)
+    workflow_id, known = name if is_id else workflow_id_of(name), []
     with suppress(RPCError):  # only a suggestion
         known = [user_cluster_of(run.id) async for run in client.list_workflows(limit=NAMES_TO_COMPARE)]
     near = did_you_mean(user_cluster_of(workflow_id), known)

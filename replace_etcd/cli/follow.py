@@ -13,7 +13,6 @@ from replace_etcd.cli.exits import exit_code, print_message
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator, ProgressView, ReplicaProgress
 from replace_etcd.cli.render.replacements import print_ending
-from replace_etcd.models.failed_replicas import ID_PREFIX
 from replace_etcd.models.result import Progress
 from replace_etcd.temporal import replacements
 
@@ -54,7 +53,7 @@ async def follow(
 async def _poll(
     run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None, only_approval: bool
 ) -> NoReturn:
-    if run.id.startswith(ID_PREFIX):  # that workflow continues as a new run when its history grows long
+    if view.is_of_fleet:  # that workflow continues as a new run when its history grows long
         run = _handle(run, run.id, None)
     running: dict[str, str] = {}
     while True:
@@ -102,9 +101,10 @@ async def follow_to_exit_code(
     as_json: bool,
     verbose: bool = False,
     on_progress: OnProgress | None = None,
+    workflow_type: str = "",
 ) -> int:
     """Follow the run, print its outcome, and return the exit code for that outcome."""
-    with ProgressView(narrator, workflow_id=run.id, verbose=verbose) as view:
+    with ProgressView(narrator, workflow_id=run.id, workflow_type=workflow_type, verbose=verbose) as view:
         ending = await follow(run, view, on_progress)
     if as_json:
         json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))

@@ -195,6 +195,8 @@ class RunningReplacements(StepResult):
 
     run_ids: dict[str, str] = {}
     replicas: dict[str, str] = {}
+    workflow_ids: IfSet[dict[str, str]] = {}
+    """Only of the replacements that do not have their user cluster's usual ID."""
     admin_cluster: str = ""
     """The worker's admin cluster, which is part of the replacements' workflow IDs. A workflow cannot read settings."""
 

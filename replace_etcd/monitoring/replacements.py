@@ -16,8 +16,8 @@ from replace_etcd.models.result import Outcome, Progress, Step
 from replace_etcd.monitoring.figures import DAY, Run, figures
 from replace_etcd.monitoring.gauges import Reading
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
-from replace_etcd.temporal.search_attributes import OUTCOME, PHASE
+from replace_etcd.temporal.any_id import NO_PLAN, literal
+from replace_etcd.temporal.search_attributes import OUTCOME, PHASE, USER_CLUSTER
 
 MAX_ENDED = 1000
 MAX_QUERIED = 100
@@ -38,7 +38,7 @@ class ReplacementMetrics:
 
     async def read(self) -> Reading:
         """List the running and the ended replacements, and compute their metrics."""
-        of_one = f"WorkflowType = '{replacements.WORKFLOW}' AND WorkflowId STARTS_WITH '{REPLACEMENT_PREFIX}'"
+        of_one = f"WorkflowType = '{replacements.WORKFLOW}' AND {NO_PLAN}"
         running = await self._list(f"{of_one} AND ExecutionStatus = 'Running'")
         ended = await self._list(f"{of_one} AND ExecutionStatus != 'Running'", most=MAX_ENDED)
         # These are not counted as replacements, but they may wait for an operator, too.
@@ -54,7 +54,7 @@ class ReplacementMetrics:
 
     async def _list(self, which: str, most: int | None = None) -> list[WorkflowExecution]:
         """The runs on this task queue that match the query, the newest first."""
-        query = f"TaskQueue = '{self._task_queue}' AND {which}"
+        query = f"TaskQueue = {literal(self._task_queue)} AND {which}"
         return [run async for run in self._client.list_workflows(query, limit=most)]
 
     async def _progress(self, run: WorkflowExecution) -> Progress | None:
@@ -91,4 +91,5 @@ def _run(run: WorkflowExecution, steps: Sequence[Step]) -> Run:
         phase=attributes.get(PHASE) or Phase.PREFLIGHT,
         outcome=Outcome(outcome) if outcome else None,
         steps=steps,
+        user_cluster=attributes.get(USER_CLUSTER) or "",
     )

@@ -15,7 +15,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 
 TIMEOUT = timedelta(seconds=10)
@@ -92,6 +92,17 @@ class TemporalRuns:
         except RPCError:
             return ""
         return await replacements.requested_by(self._client, described)
+
+    async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
+        """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""
+        try:
+            return bool(
+                await any_id.of_user_cluster(
+                    self._client, task_queue, replacements.WORKFLOW, user_cluster, only_running=True
+                )
+            )
+        except RPCError:
+            return False
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         """Whether the janitor is running for the user cluster or has handled this run; true if that is unknown.

@@ -8,8 +8,9 @@ from __future__ import annotations
 import asyncio
 import builtins
 import json
+import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -24,7 +25,6 @@ from temporalio.client import (
     Client,
     WorkflowExecution,
     WorkflowExecutionDescription,
-    WorkflowExecutionStatus,
     WorkflowFailureError,
     WorkflowHandle,
     WorkflowQueryFailedError,
@@ -45,14 +45,15 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.models import Input, recovery
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, RecoveryRequest
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+from replace_etcd.temporal import any_id
 from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, prefix_of
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX, REPLACEMENT_TYPE, type_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
 
-WORKFLOW = "ReplaceEtcdReplica"
+WORKFLOW = REPLACEMENT_TYPE
 """The type of the workflow, which is `workflows/replace_etcd_replica.py`."""
 WORKFLOWS = (WORKFLOW, recovery.WORKFLOW_TYPE)
 """The types that act on one etcd cluster, and have the same query, updates and result."""
@@ -130,33 +131,47 @@ def recovery_id_of(user_cluster: str, admin_cluster: str = "") -> str:
     return f"{prefix_of(recovery.ID_PREFIX, admin_cluster)}{user_cluster}"
 
 
-async def find(client: Client, name: str, admin_cluster: str = "") -> WorkflowExecutionDescription | None:
-    """The newest run of a workflow id, or the replacement or recovery of a user cluster; None if there is none.
+async def find(
+    client: Client, name: str, admin_cluster: str = "", task_queue: str | None = None
+) -> WorkflowExecutionDescription | None:
+    """The replacement or recovery of a user cluster, else the run with this id; None if there is none."""
+    if is_user_cluster(name) and (found := await of_user_cluster(client, name, admin_cluster, task_queue)):
+        return found
+    found = await (newest_run(client, name) if "." in name else any_id.with_id(client, name))
+    return found and await any_id.last_of_chain(client, found)
+
+
+def is_user_cluster(name: str) -> bool:
+    """Whether a name that an operator typed can be a user cluster."""
+    return re.fullmatch(DNS_LABEL, name) is not None
+
+
+async def of_user_cluster(
+    client: Client,
+    user_cluster: str,
+    admin_cluster: str,
+    task_queue: str | None,
+    types: Sequence[str] = WORKFLOWS,
+) -> WorkflowExecutionDescription | None:
+    """The user cluster's run of one of these types; with the admin cluster's task queue, whatever its workflow id.
 
     A running one comes before an ended one, a recovery before a held replacement, and otherwise the newer one.
     """
-    ids = [
-        workflow_id_of(name, admin_cluster),
-        *([] if "." in name else [recovery_id_of(name, admin_cluster)]),
-    ]
-    runs = [run for each in ids if (run := await newest_run(client, each))]
+    ids = {WORKFLOW: workflow_id_of, recovery.WORKFLOW_TYPE: recovery_id_of}
+    runs = [await newest_run(client, ids[each](user_cluster, admin_cluster)) for each in types]
+    if task_queue:
+        runs += [await any_id.of_user_cluster(client, task_queue, each, user_cluster) for each in types]
 
     def rank(run: WorkflowExecutionDescription) -> tuple[bool, bool, datetime]:
-        is_running = run.status is WorkflowExecutionStatus.RUNNING
         is_held = run.workflow_type == WORKFLOW and run.typed_search_attributes.get(PHASE) == Phase.HELD
-        return is_running, is_running and not is_held, run.start_time
+        return any_id.is_running(run), any_id.is_running(run) and not is_held, run.start_time
 
-    return max(runs, key=rank, default=None)
+    return max(filter(None, runs), key=rank, default=None)
 
 
 async def newest_run(client: Client, workflow_id: str) -> WorkflowExecutionDescription | None:
     """The newest run of a workflow id; None if Temporal has none."""
-    try:
-        return await client.get_workflow_handle(workflow_id).describe()
-    except RPCError as error:
-        if error.status is not RPCStatusCode.NOT_FOUND:
-            raise
-        return None
+    return await any_id.describe(client, workflow_id)
 
 
 def payload(request: Request) -> dict[str, Any]:
@@ -195,12 +210,21 @@ async def start(
 ) -> Handle:
     """Start a replacement, a plan or a recovery.
 
-    Raises `ReplacementAlreadyRunning` if a run with that workflow id is running.
+    Raises `ReplacementAlreadyRunning` if a run with that workflow id is running, or one of the same kind and user
+    cluster with another id. Of two runs with different ids that start at the same moment, the record admits one.
     """
     wanted = wanted_id or workflow_id(request)
+    if (isinstance(request, RecoveryRequest) or not request.dry_run) and (
+        other := await any_id.of_user_cluster(
+            client, task_queue, type_of(request), request.user_cluster, only_running=True
+        )
+    ):
+        raise ReplacementAlreadyRunning(
+            other.id, other.run_id, other.typed_search_attributes.get(FAILED_REPLICA) or ""
+        )
     try:
         started = await client.start_workflow(
-            recovery.WORKFLOW_TYPE if isinstance(request, RecoveryRequest) else WORKFLOW,
+            type_of(request),
             payload(request),
             id=wanted,
             task_queue=task_queue,
@@ -365,12 +389,16 @@ async def ending(run: Handle) -> Ending:
     try:
         result = await run.result()
     except WorkflowFailureError as error:
-        if isinstance(error.cause, CancelledError) and run.id.startswith(recovery.ID_PREFIX):
+        if isinstance(error.cause, CancelledError) and await _is_recovery(run):
             return Ending(
                 Outcome.CANCELLED, "cancelled before the switch; this run's changes are rolled back"
             )
         return _failed(error.cause)
     return Ending(result.outcome, result.reason, result)
+
+
+async def _is_recovery(run: Handle) -> bool:
+    return (await run.describe()).workflow_type == recovery.WORKFLOW_TYPE
 
 
 def _failed(cause: BaseException | None) -> Ending:

@@ -47,6 +47,9 @@ class ReplacementRuns(Protocol):
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
         """Who requested a run: the name in its request, else the client's identity; empty if that is unknown."""
 
+    async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
+        """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""
+
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         """Whether the janitor is running for the user cluster or has handled this run, and so records the run's end.
 

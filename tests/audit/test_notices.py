@@ -69,6 +69,9 @@ class Runs:
     async def requested_by(self, _: str, run_id: str) -> str:
         return CLIENT if run_id == "run-1" else ""
 
+    async def is_being_replaced(self, _: str, user_cluster: str) -> bool:
+        return user_cluster == "being-replaced"
+
 
 def settings(receiver: Receiver, **changes: Any) -> Settings:
     return Settings(
@@ -170,6 +173,25 @@ async def test_plan_of_an_alert_pages_until_a_good_end(receiver, admin_cluster, 
     first, *_, last = receiver.bodies("/slack/T0/secret-path")[0]["text"].splitlines()
     assert "a replacement is planned, and a person has to start it" in first
     assert last == "replace-etcd start" + (admin_cluster and " --admin-cluster berlin")
+
+
+async def test_plan_is_not_announced_while_a_replacement_runs(receiver):
+    plan = notice(Outcome.PLANNED, dry_run=True).model_copy(update={"user_cluster": "being-replaced"})
+    assert "a replacement is running" in await send(Receivers.of(settings(receiver)), plan)
+    assert receiver.came == {}
+
+
+async def test_next_run_resolves_the_alert_of_a_run_with_any_id(receiver):
+    asks = {"workflow_id": "INC 7", "choices": ["approve"]}
+    await send(Receivers.of(settings(receiver)), notice(action="restore").model_copy(update=asks))
+    await send(
+        Receivers.of(settings(receiver)),
+        notice(Outcome.RECOVERED, action="restore").model_copy(update={"workflow_id": "other"}),
+    )
+    assert receiver.bodies("/webhook")[0]["commands"] == ["replace-etcd approve 'INC 7' --confirm NAME"]
+    trigger, *resolutions = (each["dedup_key"] for each in receiver.bodies("/pagerduty"))
+    assert trigger == "replace-etcd/recover-etcd.user-cluster-1/held"
+    assert {trigger, "replace-etcd/other"} <= set(resolutions)
 
 
 async def test_notice_has_the_diagnosis_the_link_and_the_command(receiver: Receiver) -> None:

@@ -170,6 +170,10 @@ class _NoRuns:
     async def unrecorded_end(self, workflow_id: str, run_id: str) -> UnrecordedEnd | None:
         return None
 
+    async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
+        """No replacement is running."""
+        return False
+
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         return False
 

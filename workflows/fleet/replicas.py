@@ -88,7 +88,7 @@ class FailedReplicas:
             row.end(Outcome.REFUSED, why, workflow.now())
         elif run_id := running.run_ids.get(etcd.namespace):
             row.stage, row.run_id = Stage.ALREADY_RUNNING, run_id
-            row.workflow_id = self._workflow_id_of(row)
+            row.workflow_id = running.workflow_ids.get(etcd.namespace) or self._workflow_id_of(row)
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
             row.end(Outcome.REFUSED, etcd.why, workflow.now())
         return row

@@ -173,7 +173,7 @@ def _check_fits(described: WorkflowExecutionDescription, update: str, argument: 
     if update == "approve" and not has_name:
         raise CliError(
             "a recovery may lose writes; approve it with the NAME of etcd's StatefulSet:\n"
-            f"  {command('approve', described.id)}"
+            f"  {command('approve', described.id, described.workflow_type)}"
         )
     if isinstance(argument, NodeDown) and argument.out_of_service:
         raise CliError("a recovery moves no volume and taints no node; leave out --out-of-service")

@@ -140,10 +140,10 @@ def year(
 
 
 def _newest_run(store: AuditStore, name: str) -> str:
-    """The run with this id, or the newer of a user cluster's last replacement and last recovery."""
-    recovery = replacements.recovery_id_of(name, connection.settings().admin_cluster)
-    found = filter(None, (store.find(name, connection.workflow_id_of(name)), store.find(recovery)))
-    return max(found, key=lambda run_id: store.events_of(run_id)[0].at, default="")
+    """The newest replacement or recovery of this user cluster, else the run with this id."""
+    admin_cluster = connection.settings().admin_cluster
+    ids = (connection.workflow_id_of(name), replacements.recovery_id_of(name, admin_cluster))
+    return store.newest_of(name, admin_cluster, ids, recoveries=True) or store.find(name) or ""
 
 
 @app.command()

@@ -19,11 +19,10 @@ from replace_etcd.cli.options import Text
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.replacements import print_list
 from replace_etcd.cli.render.text import new_console
-from replace_etcd.models import recovery
 from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal import search_attributes as attributes
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+from replace_etcd.temporal.any_id import NO_PLAN, literal
 
 INTERRUPTED = "interrupted"
 MAX_CONCURRENT_REQUESTS = 8
@@ -114,7 +113,7 @@ def query_of(filters: Filters) -> str:
         (attributes.OUTCOME, None if filters.outcome == INTERRUPTED else filters.outcome),
     ]
     terms = [replacements.OF_WORKFLOWS]
-    terms += [f"{key.name} = {_literal(value)}" for key, value in keys if value is not None]
+    terms += [f"{key.name} = {literal(value)}" for key, value in keys if value is not None]
     if filters.outcome == INTERRUPTED:  # a terminated run could not set its search attribute
         terms.append("ExecutionStatus IN ('Terminated', 'TimedOut')")
     if filters.running != filters.closed:
@@ -122,20 +121,7 @@ def query_of(filters: Filters) -> str:
     if filters.since is not None:
         terms.append(f"StartTime > '{filters.since.isoformat()}'")
     if filters.task_queue is not None:
-        terms.append(f"TaskQueue = {_literal(filters.task_queue)}")
+        terms.append(f"TaskQueue = {literal(filters.task_queue)}")
     if not filters.plans:
-        outcome = attributes.OUTCOME.name  # only by its outcome can the dry run of a recovery be recognised
-        recoveries = (
-            f"WorkflowType = '{recovery.WORKFLOW_TYPE}' AND ({outcome} IS NULL OR {outcome} != 'planned')"
-        )
-        terms.append(f"(WorkflowId STARTS_WITH '{REPLACEMENT_PREFIX}' OR ({recoveries}))")
+        terms.append(NO_PLAN)
     return " AND ".join(terms)
-
-
-def _literal(value: str) -> str:
-    """Quote a value for a list filter, escaped so that a quote in the value cannot end the literal.
-
-    Temporal 1.32 finds nothing for a value with a backslash or a double quote in it, however it is escaped.
-    """
-    escaped = value.replace("\\", "\\\\").replace("'", "\\'")
-    return f"'{escaped}'"

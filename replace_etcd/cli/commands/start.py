@@ -46,7 +46,7 @@ from replace_etcd.models.failed_replicas import (
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
@@ -411,6 +411,8 @@ async def _start_workflow(client: Client, request: Request, task_queue: str) -> 
     wanted = _workflow_id(request)
     if not isinstance(request, FailedReplicasRequest):
         return await replacements.start(client, request, task_queue, wanted_id=wanted)
+    if not request.dry_run and (other := await any_id.running_on_node(client, task_queue, request.node)):
+        raise _already_running(other.id)
     try:
         await client.start_workflow(
             WORKFLOW_TYPE,
@@ -421,10 +423,13 @@ async def _start_workflow(client: Client, request: Request, task_queue: str) -> 
             static_summary=f"replace every failed etcd replica {request.where}",
         )
     except WorkflowAlreadyStartedError:
-        raise CliError(
-            f"{wanted} is already running; follow it with: replace-etcd watch {wanted}", Exit.REFUSED
-        ) from None
+        raise _already_running(wanted) from None
     return _fleet_handle(client, wanted)
+
+
+def _already_running(workflow_id: str) -> CliError:
+    watch = f"replace-etcd watch {user_cluster_of(workflow_id)}"
+    return CliError(f"{workflow_id} is already running; follow it with: {watch}", Exit.REFUSED)
 
 
 def _fleet_handle(client: Client, workflow_id: str) -> Run:

@@ -37,7 +37,9 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
         narrator = Narrator(new_console(stderr=as_json), began=described.start_time)
-        return await follow_to_exit_code(run, narrator, as_json=as_json)
+        return await follow_to_exit_code(
+            run, narrator, as_json=as_json, workflow_type=described.workflow_type
+        )
 
 
 @options.with_temporal_options
@@ -104,4 +106,4 @@ async def _print_running(
     if progress is None:
         console.print(f"phase: {phase or 'not started'}; only a worker can list the steps", markup=False)
     else:
-        print_progress(console, described.id, progress, attempt)
+        print_progress(console, described.id, progress, attempt, workflow_type=described.workflow_type)

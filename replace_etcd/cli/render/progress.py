@@ -31,11 +31,11 @@ from replace_etcd.cli.render.text import (
 )
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failed_replicas import ID_PREFIX
+from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as FLEET_TYPE
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.recovered import news_of_step
-from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.temporal.answer_commands import answers_of, command
+from replace_etcd.temporal.answer_commands import answers_of, command, is_recovery
 from replace_etcd.temporal.replacements import AttemptStatus
 
 LONG_STEP_SECONDS = 5.0
@@ -100,10 +100,12 @@ class ProgressView:
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
         *,
         workflow_id: str = "",
+        workflow_type: str = "",
         verbose: bool = False,
     ) -> None:
         self._narrator = narrator
-        self._workflow_id = workflow_id
+        self._workflow_id, self._workflow_type = workflow_id, workflow_type
+        self.is_of_fleet = workflow_type == FLEET_TYPE if workflow_type else workflow_id.startswith(ID_PREFIX)
         self._verbose = verbose
         self._now = now
         self._progress: Progress | None = None
@@ -219,14 +221,15 @@ class ProgressView:
         if progress.waiting_for and workflow_id not in self._questions:
             self._questions[workflow_id] = progress
             print_plan_to_approve(self._narrator.console, progress, verbose=self._verbose)
-            print_question(self._narrator.console, workflow_id, progress, about=about)
+            kind = self._workflow_type if workflow_id == self._workflow_id else ""
+            print_question(self._narrator.console, workflow_id, progress, about=about, workflow_type=kind)
 
     def _status_line(self) -> RenderableType:
         progress = self._progress
         if progress is None:
             return Text("")
-        if not self._workflow_id.startswith(ID_PREFIX):
-            phases = RECOVERY_PHASES if self._workflow_id.startswith(RECOVERY_PREFIX) else PHASES
+        if not self.is_of_fleet:
+            phases = RECOVERY_PHASES if is_recovery(self._workflow_id, self._workflow_type) else PHASES
             return Group(
                 self._spinning(self._activity_line(progress, self._attempt)),
                 _one_row(phase_line(progress, phases)),
@@ -310,16 +313,18 @@ def attempt_note(
     return f"{error}{heartbeat}{overdue}"
 
 
-def print_question(console: Console, workflow_id: str, progress: Progress, *, about: str = "") -> None:
+def print_question(
+    console: Console, workflow_id: str, progress: Progress, *, about: str = "", workflow_type: str = ""
+) -> None:
     """Print the decision that the run waits for, and the command for each choice."""
     if not progress.waiting_for:
         return
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
     print_labelled(console, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"), progress.reason)
-    answers = answers_of(workflow_id)
+    answers = answers_of(workflow_id, workflow_type)
     for choice in (each for each in progress.choices if each in answers):
         print_prose(console, f"{answers[choice].meaning}:")
-        print_line(console, f"  {command(choice, workflow_id)}", "bold")
+        print_line(console, f"  {command(choice, workflow_id, workflow_type)}", "bold")
 
 
 def phase_line(progress: Progress, phases: tuple[Phase, ...] = PHASES) -> Text:

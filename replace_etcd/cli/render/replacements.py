@@ -28,7 +28,7 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Ste
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.details import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending, Handle
-from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE, USER_CLUSTER
 
 NOT_WRAPPED = 300
 """The console width for output to a file or a pipe: wide enough to keep each row of a table on one line."""
@@ -46,8 +46,9 @@ def print_list(console: Console, runs: Sequence[WorkflowExecution], *, filtered:
     table = Table("WORKFLOW", "REPLICA", "INCIDENT", started, "STATE", box=None, pad_edge=False)
     for run in runs:
         attributes = run.typed_search_attributes
+        user_cluster = attributes.get(USER_CLUSTER) or ""
         table.add_row(
-            Text(run.id),
+            Text(run.id if user_cluster in run.id else f"{run.id} ({user_cluster})"),
             Text(attributes.get(FAILED_REPLICA) or ""),
             Text(attributes.get(INCIDENT) or ""),
             f"{run.start_time.astimezone():%Y-%m-%d %H:%M:%S}",
@@ -82,6 +83,7 @@ def print_progress(
     attempt: AttemptStatus | None,
     *,
     verbose: bool = False,
+    workflow_type: str = "",
 ) -> None:
     """Print the phase, the finished steps, the current step, and any decision that the run waits for."""
     console.print(f"phase: {progress.phase.value}", markup=False)
@@ -91,7 +93,7 @@ def print_progress(
         seconds = (datetime.now(UTC) - since).total_seconds()
         console.print(f"now: {progress.current} for {seconds:.1f} s{attempt_note(attempt)}", soft_wrap=True)
     print_plan_to_approve(console, progress, verbose=verbose)
-    print_question(console, workflow_id, progress)
+    print_question(console, workflow_id, progress, workflow_type=workflow_type)
 
 
 def print_steps(console: Console, steps: Sequence[Step]) -> None:

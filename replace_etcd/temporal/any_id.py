@@ -1,0 +1,167 @@
+"""Finds runs whatever their workflow id is; the Web UI's start form offers a random one.
+
+Temporal's visibility store lags behind, may be down, and may lack our search attributes. So a search only adds to the
+runs that are found by their usual ids, and each match is described before it counts.
+"""
+
+import logging
+import re
+from datetime import timedelta
+from typing import Any
+
+from temporalio.client import (
+    Client,
+    WorkflowExecution,
+    WorkflowExecutionDescription,
+    WorkflowExecutionStatus,
+    WorkflowHistoryEventFilterType,
+)
+from temporalio.service import RPCError, RPCStatusCode
+
+from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models.result import Outcome
+from replace_etcd.temporal.admin_clusters import PLAN_PREFIX
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX, REPLACEMENT_TYPE
+from replace_etcd.temporal.encryption import CannotDecrypt
+from replace_etcd.temporal.sdk_errors import in_words
+from replace_etcd.temporal.search_attributes import OUTCOME, USER_CLUSTER
+
+TYPES = (REPLACEMENT_TYPE, recovery.WORKFLOW_TYPE, failed_replicas.WORKFLOW_TYPE)
+"""The workflows that people follow and answer."""
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+RUNNING = "ExecutionStatus = 'Running'"
+NOT_PLANNED = f"({OUTCOME.name} IS NULL OR {OUTCOME.name} != '{Outcome.PLANNED}')"
+NO_PLAN = f"WorkflowId NOT STARTS_WITH '{PLAN_PREFIX}' AND {NOT_PLANNED}"
+"""Leaves out every dry run, except one with another id that is running or was refused."""
+MOST_MATCHES = 100
+TIMEOUT = timedelta(seconds=5)
+UNSUPPORTED = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.UNIMPLEMENTED)
+
+
+def literal(value: str) -> str:
+    """Quote a value for a list filter, escaped so that a quote in the value cannot end the literal.
+
+    Temporal 1.32 finds nothing for a value with a backslash or a double quote in it, however it is escaped.
+    """
+    escaped = value.replace("\\", "\\\\").replace("'", "\\'")
+    return f"'{escaped}'"
+
+
+async def describe(
+    client: Client, workflow_id: str, run_id: str | None = None
+) -> WorkflowExecutionDescription | None:
+    """A run, by default the newest of its workflow id; None if Temporal has none, or admits no such id."""
+    try:
+        return await client.get_workflow_handle(workflow_id, run_id=run_id).describe()
+    except RPCError as error:
+        if error.status not in (RPCStatusCode.NOT_FOUND, RPCStatusCode.INVALID_ARGUMENT):
+            raise
+        return None
+
+
+async def with_id(client: Client, name: str) -> WorkflowExecutionDescription | None:
+    """The newest run of this workflow id, or the run with this run id; None if it is not one of `TYPES`."""
+    found = await describe(client, name)
+    if found is None and UUID.fullmatch(name):
+        async for run in client.list_workflows(f"RunId = {literal(name)}", limit=1):
+            found = await describe(client, run.id, run.run_id)
+    return found if found and found.workflow_type in TYPES else None
+
+
+async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> WorkflowExecutionDescription:
+    """The run that continues this one; only the run of a whole node continues as new."""
+    while run.status is WorkflowExecutionStatus.CONTINUED_AS_NEW:
+        handle = client.get_workflow_handle(run.id, run_id=run.run_id)
+        end = await anext(
+            handle.fetch_history_events(event_filter_type=WorkflowHistoryEventFilterType.CLOSE_EVENT)
+        )
+        run_id = end.workflow_execution_continued_as_new_event_attributes.new_execution_run_id
+        run = await client.get_workflow_handle(run.id, run_id=run_id).describe()
+    return run
+
+
+async def of_user_cluster(
+    client: Client, task_queue: str, workflow_type: str, user_cluster: str, *, only_running: bool = False
+) -> WorkflowExecutionDescription | None:
+    """The user cluster's running replacement or recovery, else its newest one.
+
+    The task queue stands for the admin cluster. A plan is no replacement, but a recovery's dry run holds the record.
+    """
+    # A run sets its search attribute when a worker begins it; until then, only its input names the user cluster.
+    prefixes = (REPLACEMENT_PREFIX, PLAN_PREFIX, recovery.ID_PREFIX)
+    unusual = " AND ".join([RUNNING, *(f"WorkflowId NOT STARTS_WITH '{each}'" for each in prefixes)])
+    which = f"({USER_CLUSTER.name} = {literal(user_cluster)} OR ({USER_CLUSTER.name} IS NULL AND {unusual}))"
+    if only_running:
+        which += f" AND {RUNNING}"
+    elif workflow_type == REPLACEMENT_TYPE:
+        which += f" AND {NOT_PLANNED}"
+    for run in await search(client, task_queue, workflow_type, which, unusual):
+        is_refused_plan = (
+            run.id.startswith(PLAN_PREFIX) and run.typed_search_attributes.get(OUTCOME) == Outcome.REFUSED
+        )
+        request = {"dry_run": True} if is_refused_plan else await request_of(client, run)
+        is_plan = workflow_type == REPLACEMENT_TYPE and request.get("dry_run")
+        if (
+            is_plan
+            or request.get("user_cluster", run.typed_search_attributes.get(USER_CLUSTER)) != user_cluster
+        ):
+            continue
+        found = await describe(client, run.id, run.run_id)
+        if found and (is_running(found) or not only_running):
+            return found
+    return None
+
+
+async def running_on_node(
+    client: Client, task_queue: str, node: str | None
+) -> WorkflowExecutionDescription | None:
+    """The running replacement of all failed replicas of this node, or without a node of the admin cluster."""
+    for run in await search(client, task_queue, failed_replicas.WORKFLOW_TYPE, RUNNING):
+        request = await request_of(client, run)
+        if (
+            request.get("node") == node
+            and not request.get("dry_run")
+            and is_running(found := await describe(client, run.id))
+        ):
+            return found
+    return None
+
+
+async def search(
+    client: Client, task_queue: str, workflow_type: str, *conditions: str
+) -> list[WorkflowExecution]:
+    """The runs that meet the first condition which the server understands, the running and the newest ones first."""
+    for condition in conditions:
+        query = f"WorkflowType = '{workflow_type}' AND TaskQueue = {literal(task_queue)} AND {condition}"
+        try:
+            runs = [
+                run async for run in client.list_workflows(query, limit=MOST_MATCHES, rpc_timeout=TIMEOUT)
+            ]
+        except RPCError as error:
+            if error.status not in UNSUPPORTED:
+                why = "Temporal cannot list workflows, so a run with an unusual workflow id may be overlooked: %s"
+                logging.getLogger(__name__).warning(why, in_words(error))
+                break
+        else:
+            return sorted(runs, key=lambda run: (is_running(run), run.start_time), reverse=True)
+    return []
+
+
+async def request_of(client: Client, run: WorkflowExecution) -> dict[str, Any]:
+    """The input of a run; empty if it is no JSON object, is encrypted with another key, or was just deleted."""
+    events = client.get_workflow_handle(run.id, run_id=run.run_id).fetch_history_events(page_size=1)
+    try:
+        payloads = (await anext(events)).workflow_execution_started_event_attributes.input.payloads
+        given = await client.data_converter.decode(payloads[:1])
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:
+            raise
+        return {}
+    except (CannotDecrypt, KeyError, RuntimeError, ValueError):  # the SDK's errors for an unreadable payload
+        return {}
+    return given[0] if given and isinstance(given[0], dict) else {}
+
+
+def is_running(run: WorkflowExecution | None) -> bool:
+    """Whether there is a run, and it has not ended."""
+    return run is not None and run.status is WorkflowExecutionStatus.RUNNING
