@@ -13,7 +13,7 @@ from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, TargetU
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import for_recovery
+from replace_etcd.recovery import for_recovery, in_place
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.pod import SHELL, recovery_pod_name
 from replace_etcd.recovery.pods import mount
@@ -82,9 +82,7 @@ class RecoveryDataActivities:
         aside, following = ("undone", "old") if target.action is Action.UNDO else ("old", "new")
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
-            stateful_set = await read_stateful_set(self._tools, target)
-            if stateful_set["spec"]["replicas"] or await pods_of(self._tools, stateful_set):
-                raise NoProgress(f"somebody has scaled {target.stateful_set} up again: pause its controller")
+            await self._must_be_stopped(target)
             await attempt.check_before_change()
             try:
                 await gather(*(volume.exchange(aside, following) for volume in volumes))
@@ -132,6 +130,15 @@ class RecoveryDataActivities:
             await gather(*(volume.delete_kept_data() for volume in volumes))
         return StepResult()
 
+    async def _must_be_stopped(self, target: RecoveryTarget) -> None:
+        if target.keeps_pods:
+            if started := await in_place.not_stopped(self._tools, target):
+                raise NoProgress(f"somebody has started etcd again in {', '.join(started)}")
+            return
+        stateful_set = await read_stateful_set(self._tools, target)
+        if stateful_set["spec"]["replicas"] or await pods_of(self._tools, stateful_set):
+            raise NoProgress(f"somebody has scaled {target.stateful_set} up again: pause its controller")
+
     async def _has_pod(self, target: RecoveryTarget, pod: str) -> bool:
         return await self._tools.cluster.get(POD, pod, target.user_cluster) is not None
 
@@ -178,5 +185,4 @@ async def _restore(attempt: Attempt, volume: MemberVolume, path: Path) -> None:
         await volume.upload(SOURCE, size, chunks_of(path))
     await attempt.check_before_change()
     await volume.prepare(attempt.token, size)
-    attempt.settled()
     attempt.settled()

@@ -155,7 +155,7 @@ class RecoverySourceActivities:
 
 def _not_read(pod: str, target: RecoveryTarget) -> Candidate:
     member = target.member(pod)
-    problem = f"it has no claim {member.volume}"
+    problem = "it has no pod on a node" if target.keeps_pods else f"it has no claim {member.volume}"
     if member.lost_node:
         problem = f"its node {member.lost_node.name} is lost"
     elif member.is_exclusive:

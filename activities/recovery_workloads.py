@@ -17,7 +17,7 @@ from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, Recov
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import for_recovery
+from replace_etcd.recovery import for_recovery, in_place
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.recovery.pod import member_pod, owner_of
@@ -69,6 +69,11 @@ class RecoveryWorkloadActivities:
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
             await gather(*map(self._must_still_be_lost, target.lost_nodes))
+            if target.keeps_pods:  # no pod is created or deleted while the run can roll back
+                is_switching = input.fence.phase is Phase.SWITCHING
+                members = [each for each in target.members if is_switching or not each.needs_volume]
+                await in_place.stop(tools, attempt, target, members)
+                return StepResult(note=f"{', '.join(each.pod for each in members)}; the pods stay")
             found = await read_stateful_set(tools, target)
             await guarded_patch(
                 tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=found
@@ -105,6 +110,9 @@ class RecoveryWorkloadActivities:
         async with fenced(tools, input) as attempt:
             if not is_rollback:
                 await publish_all_pods(tools, attempt, target)
+            if target.keeps_pods:
+                await in_place.start(tools, attempt, target)
+                return LeftInPlace(note=", ".join(each.pod for each in members))
             found = await read_stateful_set(tools, target)
             problems = await gather(*(self._create_pod(attempt, found, member) for member in members))
             change = partial(scaled_back, at_least=0 if is_rollback else len(target.members))

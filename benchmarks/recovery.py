@@ -35,6 +35,8 @@ async def _by_recover(product: ProductHarness, _: Path) -> None:
     result = await recover(product, "kube-etcd")
     if result.outcome != "recovered":
         raise SystemExit(result.reason)
+    for each in (step for step in result.steps if step.finished_at):
+        say(f"  {each.name}: {(each.finished_at - each.started_at).total_seconds():.1f} s")
 
 
 async def _by_vendor(product: ProductHarness, snapshot: Path) -> None:

@@ -93,6 +93,11 @@ class Settings(BaseSettings):
         description=f"image of the utility Pod; if unset, other products' etcd uses {PUBLIC_UTILITY_IMAGE}",
     )
     utility_name_prefix: str = "etcd-utility"
+    kubelet_directory: str = Field(
+        default="/var/lib/kubelet",
+        pattern="^/",
+        description="the kubelets' --root-dir, below which a recovery finds the data in an emptyDir",
+    )
     client_secret: str | None = Field(
         default=None,
         description="comma-separated Secrets with etcd's root credentials (NAME for tls.crt and tls.key, NAME/KEY for a"

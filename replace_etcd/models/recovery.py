@@ -6,7 +6,7 @@ from typing import Annotated, Any, Self
 from pydantic import Field, StringConstraints, model_validator
 
 from replace_etcd.models import Input, Message
-from replace_etcd.models.data_volume import Claim, HostPath
+from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath
 from replace_etcd.models.request import (
     WRITABLE,
     Approval,
@@ -98,17 +98,21 @@ class RecoveryMember(Message):
     peer_url: str
     """Empty until the examination, if the pod template does not show the URL."""
     client_url: str = ""
-    volume: HostPath | Claim
+    volume: HostPath | Claim | EmptyDir
     data_path: str
     log_path: str = ""
     node: str = ""
     """Empty until a Pod that mounts the volume has been scheduled."""
     pod_ip: str = ""
+    pod_uid: IfSet[str] = ""
+    """Only with an `emptyDir`, whose path on the node contains the UID."""
+    size_limit: IfSet[int] = 0
+    """The bytes in an `emptyDir` above which the kubelet evicts the pod; 0 without a limit."""
     has_pod: bool = True
     is_exclusive: bool = False
     """Whether the claim is ReadWriteOncePod and in use, so that it can be mounted only after the member has stopped."""
     needs_volume: bool = False
-    """Whether the member starts on a new volume, because it has no claim or its node is lost."""
+    """Whether the member starts on a new volume, because it has no claim, no `emptyDir`, or its node is lost."""
     claim_uid: str = ""
     volume_to_keep: str = ""
     """The PersistentVolume on the lost node."""
@@ -197,6 +201,11 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
         """Return the target with these members in place of the members of the same pods."""
         by_pod = {member.pod: member for member in (*self.members, *changed)}
         return self.model_copy(update={"members": list(by_pod.values())})
+
+    @property
+    def keeps_pods(self) -> bool:
+        """Whether the members are stopped inside their pods, because the data would be deleted with the pods."""
+        return not self.members[0].volume.outlives_pod
 
     @property
     def lost_nodes(self) -> list[LostNode]:

@@ -9,10 +9,12 @@ from replace_etcd.kubernetes.placement.nodes import (
     node_is_ready,
     node_of_volume,
 )
+from replace_etcd.kubernetes.placement.resources import demands, has_ended
 from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
 from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index, expand, option
@@ -52,10 +54,6 @@ def _from_template(state: PreflightState, name: str) -> RecoveryMember:
     container = pod["spec"]["containers"][container_index(pod["spec"], state.container)]
     location = locate_data(pod, state.container)
     must_be_of_one_replica(state.stateful_set, location)
-    if isinstance(location.volume, EmptyDir):
-        raise NotFound(
-            f"the data is in {location.volume}, which is deleted with its pod, so it could not be kept"
-        )
 
     def values(flag: str) -> list[str]:
         text = expand(option(container, flag) or "", container, name, state.namespace)
@@ -91,6 +89,8 @@ async def _place(state: PreflightState, member: RecoveryMember, ready: list[Obje
     cluster, lost = state.tools.cluster, ""
     if member.node and member.node not in [node["metadata"]["name"] for node in ready]:
         lost = member.node
+    if isinstance(member.volume, EmptyDir):
+        member = _in_its_pod(state, member, member.volume)
     if not isinstance(member.volume, Claim):
         return await _on_lost_node(state, member, lost) if lost else member
     claim = await cluster.get(CLAIM, member.volume.name, state.namespace)
@@ -112,6 +112,16 @@ async def _place(state: PreflightState, member: RecoveryMember, ready: list[Obje
     return member.model_copy(update={"is_exclusive": is_exclusive, "node": node})
 
 
+def _in_its_pod(state: PreflightState, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
+    """An `emptyDir` counts against its own limit, and on disk also against the pod's limit of ephemeral storage."""
+    pod = state.pods.get(member.pod) or new_pod(state.stateful_set, member.pod)
+    if "deletionTimestamp" in pod["metadata"] or has_ended(pod):
+        return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": ""})
+    of_pod = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
+    size_limit = int(min(filter(None, [quantity(volume.size_limit or 0), of_pod]), default=0))
+    return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
+
+
 async def _on_lost_node(state: PreflightState, member: RecoveryMember, node: str) -> RecoveryMember:
     lease = (
         lease_renewed_at(await state.tools.cluster.get(LEASE, node, NODE_LEASES)) if " " not in node else ""
@@ -124,14 +134,16 @@ async def _must_have_new_volumes(
     state: PreflightState, members: list[RecoveryMember], ready: list[Object]
 ) -> None:
     cluster, taken = state.tools.cluster, set[str]()
-    for member in (each for each in members if each.needs_volume and isinstance(each.volume, Claim)):
-        pod, claim = new_pod(state.stateful_set, member.pod), new_claim(state.stateful_set, member)
-        if len(claims_of(pod)) > 1:
-            raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
+    for member in (each for each in members if each.needs_volume):
+        pod = new_pod(state.stateful_set, member.pod)
         places = [node for node in ready if not obstacles(pod, node, None, set())]
         if not places:
             raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
-        admitted = claim
+        if not isinstance(member.volume, Claim):
+            continue
+        if len(claims_of(pod)) > 1:
+            raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
+        admitted = claim = new_claim(state.stateful_set, member)
         if class_of(claim) is None:  # admission fills in the default class
             trial = claim | {"metadata": claim["metadata"] | {"name": f"{member.volume}-trial"}}
             admitted = claim | {

@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     tolerations_of,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.settings import Settings
 
@@ -38,6 +39,16 @@ REQUIRED, PREFERRED = (f"{kind}DuringSchedulingIgnoredDuringExecution" for kind 
 def recovery_pod_name(member: RecoveryMember, settings: Settings) -> str:
     """Return the name of the Pod that mounts the member's volume."""
     return f"{settings.utility_name_prefix}-recovery-{member.pod.rpartition('-')[2]}"
+
+
+def volume_source(member: RecoveryMember, settings: Settings) -> Object:
+    """Return the source with which another Pod mounts the member's volume; an `emptyDir` is a directory of the node."""
+    if not isinstance(member.volume, EmptyDir):
+        return member.volume.source
+    of_pod = f"{settings.kubelet_directory.rstrip('/')}/pods/{member.pod_uid or 'UID'}"
+    return HostPath(
+        path=f"{of_pod}/volumes/kubernetes.io~empty-dir/{member.volume.name}", type="Directory"
+    ).source
 
 
 def owner_of(found: Object) -> Object:
@@ -67,7 +78,7 @@ def recovery_pod(
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }
-    volumes = [{"name": "data", **member.volume.source}, {"name": "snapshot", "emptyDir": {}}]
+    volumes = [{"name": "data", **volume_source(member, settings)}, {"name": "snapshot", "emptyDir": {}}]
     return {
         "apiVersion": "v1",
         "kind": "Pod",

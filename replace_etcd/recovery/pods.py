@@ -10,21 +10,24 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.pod import LABEL, recovery_pod, recovery_pod_name
+from replace_etcd.recovery.pod import LABEL, recovery_pod, recovery_pod_name, volume_source
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 120.0
 GONE_SECONDS = 120.0
+NO_EMPTY_DIR = "; if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it"
 
 
 async def mount(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str) -> MemberVolume:
     """Return a member's volume, after starting its recovery Pod if that does not run. The result knows its node."""
     member, cluster = target.member(pod), tools.cluster
     name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
+    if target.keeps_pods:
+        member = await _with_its_pod(cluster, member, namespace)
     found = await cluster.get(POD, name, namespace)
-    if found is not None and not _can_be_used(found, member):
+    if found is not None and not _can_be_used(found, volume_source(member, tools.settings)):
         if LABEL not in (found["metadata"].get("labels") or {}):
             raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
         await delete_pod(cluster, attempt, found)
@@ -41,7 +44,7 @@ async def mount(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: s
         attempt.settled()
     if not is_ready(found):
         report_progress(f"waiting until pod {name} has mounted {member.volume}")
-        found = await _until_ready(cluster, found)
+        found = await _until_ready(cluster, found, NO_EMPTY_DIR if target.keeps_pods else "")
     return MemberVolume(tools, target, member.model_copy(update={"node": found["spec"]["nodeName"]}))
 
 
@@ -59,8 +62,16 @@ async def delete_pod(
     )
 
 
-def _can_be_used(pod: Object, member: RecoveryMember) -> bool:
-    ((kind, source),) = member.volume.source.items()
+async def _with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
+    """An `emptyDir` is that of the pod that exists now."""
+    pod = await cluster.get(POD, member.pod, namespace)
+    if pod is None or not pod["spec"].get("nodeName"):
+        raise NoProgress(f"pod {member.pod} is on no node, so there is no {member.volume}")
+    return member.model_copy(update={"pod_uid": pod["metadata"]["uid"], "node": pod["spec"]["nodeName"]})
+
+
+def _can_be_used(pod: Object, volume: Object) -> bool:
+    ((kind, source),) = volume.items()
     mounted = pod["spec"]["volumes"][0].get(kind) or {}
     has_volume = all(mounted.get(key, "") == value for key, value in source.items())
     is_over = "deletionTimestamp" in pod["metadata"] or pod.get("status", {}).get("phase") in (
@@ -70,7 +81,7 @@ def _can_be_used(pod: Object, member: RecoveryMember) -> bool:
     return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and not is_over
 
 
-async def _until_ready(cluster: AdminCluster, pod: Object) -> Object:
+async def _until_ready(cluster: AdminCluster, pod: Object, remedy: str) -> Object:
     name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
     with suppress(NotYet):
         await cluster.wait_for(
@@ -85,7 +96,7 @@ async def _until_ready(cluster: AdminCluster, pod: Object) -> Object:
     if found is None:
         raise NotYet(f"somebody has deleted pod {name}")
     if not is_ready(found):
-        raise NoProgress(f"pod {name} does not start: {_failure(found) or why_not_ready(found)}")
+        raise NoProgress(f"pod {name} does not start: {_failure(found) or why_not_ready(found) + remedy}")
     return found
 
 

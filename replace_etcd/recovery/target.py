@@ -7,6 +7,8 @@ from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.ordinals import partition_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.pod_fields import resource_choices
@@ -16,10 +18,12 @@ from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.target import Survivor
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.root_identity import choose_client_secret
 from replace_etcd.preflight.pods.utility_image import utility_image_fields
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.recovery.clients import find_clients
+from replace_etcd.recovery.in_place import stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.pod import recovery_pod
 
@@ -130,9 +134,24 @@ async def _check_start(state: PreflightState, target: RecoveryTarget) -> None:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
     pod = new_pod(found, target.members[0].pod)
+    if target.keeps_pods:
+        _check_empty_dirs(state, target)
+        pod = stopped_pod(found, target, target.members[0])
     admission = await try_admission(state.tools.cluster, pod, list(state.pods.values()))
     evidence = f"refused in a dry run: {admission.refused}" if admission.refused else "admitted in a dry run"
     findings.judge("admission of etcd's pods", not admission.refused, evidence, "fix this, then start again")
+
+
+def _check_empty_dirs(state: PreflightState, target: RecoveryTarget) -> None:
+    found, volume = state.stateful_set, target.members[0].volume
+    evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
+    state.findings.warn("volumes", evidence, "delete no pod of etcd during the recovery")
+    revision = (found.get("status") or {}).get("updateRevision")
+    outdated = [name for name, pod in state.pods.items() if revision_of(pod) != revision]
+    if outdated and found["spec"]["updateStrategy"]["type"] != "OnDelete":
+        evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
+        way_out = WayOut(sentence="stop the rollout", commands=[stop_rollouts(found)])
+        state.findings.refuse("rollout", evidence, way_out)
 
 
 async def _with_clients(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:

@@ -152,6 +152,9 @@ class MemberVolume:
     async def must_have_room(self, directory: str, size: int) -> None:
         """Raise `PreconditionFailed` unless the volume (`DATA`) or the node's disk (`SCRATCH`) has room for `size`."""
         free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
+        if directory == DATA and self.member.size_limit:  # above it, the eviction would delete all data
+            used = int((await self.shell("du", 'du -sk "$1"', DATA)).split()[0]) * 1024
+            free = min(free, max(0, self.member.size_limit - used))
         place = (
             str(self.member.volume) if directory == DATA else f"the ephemeral storage of {self.member.node}"
         )

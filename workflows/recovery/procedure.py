@@ -61,6 +61,7 @@ async def switch_and_start(run: Run) -> None:
         await run.step(Workloads.stop_members)
         if len(run.with_volume) < len(run.target.members):        # a lost node, or a missing claim
             await run.step(Pods.renew_lost_volumes)
+        if _may_have_new_volumes(run):
             await run.step(Data.restore_beside_old_data)
         await run.step(Data.switch_data)
     run.steps.enter(Phase.STARTING)
@@ -94,6 +95,12 @@ async def roll_back(run: Run, *, everything: bool = False) -> None:
         elif run.target.snapshot_path:
             await run.compensate(Data.discard_restored_data, pods=run.with_volume)
     run.steps.to_undo.clear()
+
+
+def _may_have_new_volumes(run: Run) -> bool:
+    """An `emptyDir` is new whenever somebody has deleted its pod."""
+    has_new = run.target.keeps_pods or len(run.with_volume) < len(run.target.members)
+    return has_new and run.target.action is Action.RESTORE
 
 
 def _mountable(run: Run) -> list[str]:

@@ -1,0 +1,97 @@
+"""Stops and starts members without deleting their pods, because their data is in an `emptyDir`.
+
+The image is the only field of a container that may change. With an invalid name for the image, the kubelet stops the
+container, contacts no registry, and keeps the pod's volumes. The recovery Pod mounts the `emptyDir` from the node.
+"""
+
+import copy
+from contextlib import suppress
+from functools import partial
+
+from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.errors import Conflict, NotYet
+from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
+from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.pods import GONE_SECONDS, delete_pod
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+STOPPED = "@stopped-by-replace-etcd"
+"""Follows the name of the image, so that a policy for registries still admits the pod."""
+
+
+async def stop(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, members: list[RecoveryMember]
+) -> None:
+    """Stop etcd in the members' pods. A member without a usable pod gets a new pod, in which etcd is stopped."""
+    stateful_set, namespace = await read_stateful_set(tools, target), target.user_cluster
+
+    async def stop_one(member: RecoveryMember) -> None:
+        pod = await tools.cluster.get(POD, member.pod, namespace)
+        if pod and member.needs_volume and _is_lost(pod, member):
+            await delete_pod(tools.cluster, attempt, pod, grace=0)
+            pod = None
+        if pod is None:
+            await attempt.check_before_change()
+            with suppress(Conflict):  # the controller was faster
+                await tools.cluster.create(POD, stopped_pod(stateful_set, target, member), namespace)
+            attempt.settled()
+        change = partial(_image_patch, target.container, STOPPED)
+        await guarded_patch(tools, attempt, POD, member.pod, namespace, change=change)
+        has_stopped = partial(_has_stopped, target.container)
+        with suppress(NotYet):
+            await tools.cluster.wait_for(POD, member.pod, namespace, has_stopped, seconds=GONE_SECONDS)
+        if not has_stopped(pod := await tools.cluster.get(POD, member.pod, namespace)):
+            raise NotYet(f"etcd is not stopped in pod {member.pod}: {why_not_ready(pod) or 'it still runs'}")
+
+    await gather(*map(stop_one, members))
+
+
+async def start(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> None:
+    """Give each stopped container its image back."""
+    change = partial(_image_patch, target.container, "")
+    for member in target.members:
+        await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
+
+
+async def not_stopped(tools: Toolbox, target: RecoveryTarget) -> list[str]:
+    """Return the pods in which etcd runs, or could start."""
+    pods = await pods_of(tools, await read_stateful_set(tools, target))
+    return [pod["metadata"]["name"] for pod in pods if not _has_stopped(target.container, pod)]
+
+
+def stopped_pod(stateful_set: Object, target: RecoveryTarget, member: RecoveryMember) -> Object:
+    """Return the member's pod as its controller would create it, but with etcd stopped."""
+    pod = copy.deepcopy(new_pod(stateful_set, member.pod))
+    pod["spec"]["containers"][container_index(pod["spec"], target.container)]["image"] += STOPPED
+    return pod
+
+
+def _is_lost(pod: Object, member: RecoveryMember) -> bool:
+    is_on_lost_node = member.lost_node is not None and pod["spec"].get("nodeName") == member.lost_node.name
+    return is_on_lost_node or has_ended(pod) or "deletionTimestamp" in pod["metadata"]
+
+
+def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:
+    if pod is None:
+        return []
+    index = container_index(pod["spec"], container)
+    image = pod["spec"]["containers"][index]["image"]
+    wanted = image.removesuffix(STOPPED) + suffix
+    return [] if image == wanted else [replaced(f"/spec/containers/{index}/image", wanted)]
+
+
+def _has_stopped(container: str, pod: Object | None) -> bool:
+    """Only the kubelet's complaint about the name shows that no earlier start of the container is under way."""
+    statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
+    reasons = [
+        (each["state"].get("waiting") or {}).get("reason") for each in statuses if each["name"] == container
+    ]
+    return reasons == ["InvalidImageName"] and not _image_patch(container, STOPPED, pod)
