@@ -200,7 +200,7 @@ async def _with_source_saved(target: RecoveryTarget, copy: OpenedCopy, findings:
     if not (has_authentication and has_secret):
         update |= {"client_secret": "", "client_password_key": ""}
     report_progress("saving a snapshot of the source")
-    await copy.etcdctl("snapshot", "save", SOURCE)
+    await copy.save(SOURCE)
     if target.source and (await volume.restore_tool())[1]:
         update["revision_bump"] = choice.revision_bump(target.candidates, target.source)
     update["source_pod"] = volume.member.pod

@@ -17,6 +17,7 @@ from replace_etcd.preflight.members.examination import WaitLimits, examine, stat
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery import for_recovery, identity
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.choice import certain_revision
 from replace_etcd.step import report_progress, step
 from replace_etcd.toolbox import Toolbox
 
@@ -104,7 +105,7 @@ def _must_be_the_new_cluster(target: RecoveryTarget, health: ClusterHealth) -> N
             raise NoProgress(
                 f"{member.pod} is member {status.member_id} of cluster {status.cluster_id}, not the restored member"
             )
-        if target.source and status.revision < target.source.revision + target.revision_bump:
+        if target.source and status.revision < certain_revision(target.source) + target.revision_bump:
             raise NoProgress(
                 f"{member.pod} is at revision {status.revision}, below that of the restored data"
             )

@@ -66,6 +66,8 @@ class OpenedCopy:
         self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
         self._log, self._is_ready = b"", asyncio.Event()
         self.commit_index = 0
+        self.unchanged_snapshot = ""
+        """The snapshot from which the copy was restored, until the copy is changed."""
 
     async def etcdctl(self, *words: str) -> str:
         """Run a command against the copy as root, and return its output."""
@@ -85,6 +87,7 @@ class OpenedCopy:
         """Disarm the alarms, which would survive the restore; return their names. A full database is shrunk first."""
         alarms = {each.alarm for each in parse_alarms(await self.etcdctl(*ALARM_LIST))}
         if alarms:
+            self.unchanged_snapshot = ""
             await self.etcdctl("alarm", "disarm")
         if "NOSPACE" in alarms:
             with suppress(CommandFailed):  # the newest revision may be compacted already
@@ -105,8 +108,16 @@ class OpenedCopy:
 
     async def set_password(self) -> None:
         """Give root the password that etcd's pods have. The password never leaves the Pod."""
+        self.unchanged_snapshot = ""
         command = self._command("user", "passwd", "root", "--interactive=false")
         await self.volume.shell("setting root's password", SET_PASSWORD, *command)
+
+    async def save(self, file: str) -> None:
+        """Leave a snapshot of the copy in this file."""
+        if self.unchanged_snapshot:
+            await self.volume.shell("keeping the snapshot", 'mv "$1" "$2"', self.unchanged_snapshot, file)
+        else:
+            await self.etcdctl("snapshot", "save", file)
 
     def _command(self, *words: str, logs_in: bool = False) -> list[str]:
         endpoint, files = (

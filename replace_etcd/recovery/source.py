@@ -52,6 +52,7 @@ class Reader:
                 continue
             identity = self._identity(copy) if reading is Reading.COPY else {}
             if reading is Reading.SNAPSHOT and status:
+                copy.unchanged_snapshot = f"{directory}.db"
                 identity = {"cluster_id": status.cluster_id, "raft_index": status.raft_index}
             fields = _contents(copy) | identity | {"reading": reading, "problem": "; ".join(problems)}
             return found.model_copy(update=fields)
@@ -59,16 +60,17 @@ class Reader:
 
     async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:
         """Read a snapshot file of the worker, in any member's Pod. A database file without a checksum is accepted."""
-        directory = new_directory()
+        directory, has_checksum = new_directory(), size % SECTOR == DIGEST
         await volume.must_have_room(SCRATCH, 3 * size + WAL_BYTES)
         await volume.upload(f"{directory}.db", size, chunks_of(path))
         try:
             await volume.restore(
-                f"{directory}.db", directory, *([] if size % SECTOR == DIGEST else ["--skip-hash-check"])
+                f"{directory}.db", directory, *([] if has_checksum else ["--skip-hash-check"])
             )
             copy = await self._open(THE_FILE, volume, directory)
         except (CommandFailed, SnapshotDamaged) as error:
             return Candidate(name=THE_FILE, problem=f"{path} cannot be restored: {error}")
+        copy.unchanged_snapshot = f"{directory}.db" if has_checksum else ""
         return Candidate(name=THE_FILE, reading=Reading.FILE).model_copy(update=_contents(copy))
 
     async def compare_history(self, candidate: Candidate, newest: Candidate) -> Candidate:
