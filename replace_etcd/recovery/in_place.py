@@ -89,9 +89,11 @@ def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:
 
 
 def _has_stopped(container: str, pod: Object | None) -> bool:
-    """Only the kubelet's complaint about the name shows that no earlier start of the container is under way."""
+    """The kubelet alternates between its complaint about the name and its back-off."""
     statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
     reasons = [
         (each["state"].get("waiting") or {}).get("reason") for each in statuses if each["name"] == container
     ]
-    return reasons == ["InvalidImageName"] and not _image_patch(container, STOPPED, pod)
+    return reasons in (["InvalidImageName"], ["CrashLoopBackOff"]) and not _image_patch(
+        container, STOPPED, pod
+    )

@@ -17,8 +17,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.recovery import identity
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
-from replace_etcd.snapshot.file import free_bytes
-from replace_etcd.snapshot.on_worker import space_problem
+from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
 from replace_etcd.toolbox import Toolbox
 
 SOURCE = f"{SCRATCH}/source.db"
@@ -158,8 +157,10 @@ class MemberVolume:
         place = (
             str(self.member.volume) if directory == DATA else f"the ephemeral storage of {self.member.node}"
         )
-        if problem := space_problem(place, free, size):
-            raise PreconditionFailed(problem)
+        if free < (needed := space_needed(size)):
+            raise PreconditionFailed(
+                f"{place} has {mebibytes(free)} free, but the recovery needs {mebibytes(needed)} there"
+            )
 
     async def restore_tool(self) -> tuple[str, bool]:
         """Return the program that restores a snapshot in this release, and whether it can bump the revision."""

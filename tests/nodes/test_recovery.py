@@ -7,73 +7,27 @@ import pytest_asyncio
 
 from lab.fixture.names import NAMESPACE
 from lab.observe import is_ready
-from lab.real_nodes.models import Reset
 from replace_etcd.models.recovery import Reading
 from replace_etcd.recovery.choice import BUMP
 from tests.nodes.chart import PODS, Chart
 from tests.nodes.hosted_api_server import HostedApiServer, publish_image
+from tests.nodes.lost_quorum import cluster, destroy_two, recovered, restart
 from tests.support.backends.real_nodes import (
-    etcd_of,
     eventually,
     product_on_real_nodes,
     reset,
 )
+from tests.support.rbac import FILE
 from tests.support.recovery import approve, next_question, recover, start_recovery, workloads
+from tests.support.worker_account import Identity
 
 pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
-
-IN_FLIGHT = 1
-"""The lab has one writer, and a follower learns of a commit only with the next message."""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def product(tmp_path_factory):
     async with product_on_real_nodes(tmp_path_factory.mktemp("product"), spare_nodes=1) as running:
         yield running
-
-
-async def cluster(product, series="", patch=(), **options):
-    """Create a healthy cluster with a writer; return its pods, and its workloads for `recovered`."""
-    await reset(product, Reset(options={"etcd": etcd_of(series), **options}, patch=[*patch]))
-    await product.lab.start_traffic()
-
-    async def has_writes():
-        return (await product.lab.status()).traffic.acknowledged > 20
-
-    await eventually(has_writes, "acknowledged writes")
-    return product.backend.shape.replicas(3), await workloads(product)
-
-
-async def destroy_two(product, pods):
-    await product.lab.destroy(pods[0], "corrupt-db")
-    await product.lab.destroy(pods[1], "corrupt-wal")
-
-
-async def restart(product, pod):
-    before = (await product.backend.pod(pod))["status"]["containerStatuses"][0]["restartCount"]
-    await product.lab.signal_member(pod, "kill")
-
-    def runs_again(found):
-        status = found["status"]["containerStatuses"][0]
-        return status["restartCount"] > before and "running" in status["state"]
-
-    await product.backend.until_pod(runs_again, pod)
-
-
-async def recovered(product, before, *, missing=IN_FLIGHT, **fields):
-    """Recover the lab's cluster; assert three healthy voters, the writes, and that all else is as before."""
-    result = await recover(product, product.backend.shape.stateful_set, **fields)
-    assert result.outcome == "recovered", result.reason
-    report = await product.judgement()
-    assert [(each.healthy, each.learner) for each in report.members] == [(True, False)] * 3
-    assert (report.judgement.unread_members, report.traffic.acknowledged > 0) == ([], True)
-    assert report.judgement.lost_writes <= missing, report.judgement
-    assert await workloads(product) == before
-    for pod in product.backend.shape.replicas(3):
-        owners = (await product.backend.pod(pod))["metadata"]["ownerReferences"]
-        assert [owner["kind"] for owner in owners] == ["StatefulSet"]
-
-    return result
 
 
 async def status_of(product, pod="kube-etcd-0"):
@@ -93,6 +47,7 @@ def on(series, shape=None):
     [
         *(on("3.5"), on("3.6", "kamaji"), on("3.7", "bitnami"), on("3.5", "bitnami"), on("3.7", "kamaji")),
         *(on("3.6", "vcluster"), on("3.5", "kcp"), on("3.6", "karmada"), on("3.7", "k0smotron")),
+        on("3.5", "kubermatic"),
     ],
 )
 async def test_two_destroyed_and_the_survivor_restarted(product, series, shape):
@@ -275,6 +230,35 @@ async def test_failure_before_the_switch_puts_everything_back(product):
     assert "write" in await eventually(
         lambda: product.backend.etcdctl("get", "late", member=pods[2]), "a read"
     )
+
+
+async def test_claims_that_only_one_pod_may_mount(product):
+    chart = await Chart(product).install(has_scripts=False, access_mode="ReadWriteOncePod")
+    await chart.damage("corrupt-db", PODS[0])
+    await chart.damage("corrupt-wal", PODS[1])
+    result = await recover(product, "vault", "vault")
+    assert result.outcome == "recovered", result.reason
+    assert all(member.is_exclusive for member in result.plan.recovery.members)
+    for pod in PODS:
+        assert (await chart.etcdctl(pod, "get", "key")).split() == ["key", "kept"]
+
+
+async def test_worker_with_only_the_documented_permissions(product):
+    pods, before = await cluster(product)
+    account = Identity(product.lab, product.directory, product.kube)
+    await account.grant(whole_node=False)
+    for folder in ("cluster", "namespace"):
+        await product.backend.kubectl(
+            "apply", "--filename", str(FILE.parent / "recovery" / folder / "rbac.yaml")
+        )
+    await product.replace_worker(KUBECONFIG=str(account.kubeconfig), REPLACE_ETCD_NAMESPACES=NAMESPACE)
+    try:
+        await destroy_two(product, pods)
+        result = await recovered(product, before)
+        assert result.plan.recovery.clients
+        assert (await recover(product, "kube-etcd", action="delete_old_data")).outcome == "recovered"
+    finally:
+        await product.replace_worker()
 
 
 async def test_node_that_is_gone_for_good(product):

@@ -1,0 +1,52 @@
+"""Clusters that lose their quorum on real kubelets, and the judgement of their recovery."""
+
+from lab.real_nodes.models import Reset
+from tests.support.backends.real_nodes import etcd_of, eventually, reset
+from tests.support.recovery import recover, workloads
+
+IN_FLIGHT = 1
+"""The lab has one writer, and a follower learns of a commit only with the next message."""
+
+
+async def cluster(product, series="", patch=(), **options):
+    """Create a healthy cluster with a writer; return its pods, and its workloads for `recovered`."""
+    await reset(product, Reset(options={"etcd": etcd_of(series), **options}, patch=[*patch]))
+    await product.lab.start_traffic()
+
+    async def has_writes():
+        return (await product.lab.status()).traffic.acknowledged > 20
+
+    await eventually(has_writes, "acknowledged writes")
+    return product.backend.shape.replicas(3), await workloads(product)
+
+
+async def destroy_two(product, pods):
+    await product.lab.destroy(pods[0], "corrupt-db")
+    await product.lab.destroy(pods[1], "corrupt-wal")
+
+
+async def restart(product, pod):
+    before = (await product.backend.pod(pod))["status"]["containerStatuses"][0]["restartCount"]
+    await product.lab.signal_member(pod, "kill")
+
+    def runs_again(found):
+        status = found["status"]["containerStatuses"][0]
+        return status["restartCount"] > before and "running" in status["state"]
+
+    await product.backend.until_pod(runs_again, pod)
+
+
+async def recovered(product, before, *, missing=IN_FLIGHT, **fields):
+    """Recover the lab's cluster; assert three healthy voters, the writes, and that all else is as before."""
+    result = await recover(product, product.backend.shape.stateful_set, **fields)
+    assert result.outcome == "recovered", result.reason
+    report = await product.judgement()
+    assert [(each.healthy, each.learner) for each in report.members] == [(True, False)] * 3
+    assert (report.judgement.unread_members, report.traffic.acknowledged > 0) == ([], True)
+    assert report.judgement.lost_writes <= missing, report.judgement
+    assert await workloads(product) == before
+    for pod in product.backend.shape.replicas(3):
+        owners = (await product.backend.pod(pod))["metadata"]["ownerReferences"]
+        assert [owner["kind"] for owner in owners] == ["StatefulSet"]
+
+    return result
