@@ -30,6 +30,8 @@ from activities.old_data import OldDataActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.preflight import PreflightActivities
 from activities.recovery_data import RecoveryDataActivities
+from activities.recovery_departed import RecoveryDepartedActivities
+from activities.recovery_learners import RecoveryLearnerActivities
 from activities.recovery_plan import RecoveryPlanActivities
 from activities.recovery_pods import RecoveryPodActivities
 from activities.recovery_record import RecoveryRecordActivities
@@ -98,6 +100,8 @@ STEPS = (
     RecoveryDataActivities,
     RecoveryWorkloadActivities,
     RecoveryVerificationActivities,
+    RecoveryDepartedActivities,
+    RecoveryLearnerActivities,
     JanitorActivities,
     DoctorActivities,
     DiscoveryActivities,

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from temporalio import activity
 
 from replace_etcd.cluster import CLAIM, CONFIG_MAP, Object
+from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.scale import size_of
@@ -24,6 +25,7 @@ from replace_etcd.preflight.plan import summary
 from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.recovery import for_recovery
+from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.answers import ANSWER_SECONDS
 from replace_etcd.recovery.findings import HAS_QUORUM, NEEDED, differs_from
 from replace_etcd.recovery.target import plan_target
@@ -65,20 +67,26 @@ class RecoveryPlanActivities:
                 "StatefulSet", "it is scaled to 0, and has no claims", "scale it to its former size"
             )
             return None
-        await self._check_replacement(namespace, findings)
-        await self._check_settings(request, findings)
+        is_replacing = await self._check_replacement(namespace, findings)
         state = await state_of(
             tools, found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
         )
         state.findings = findings
         state.request = state.request.model_copy(update={"client_secret": request.client_secret})
-        diagnosis = await _diagnosis_of(state)
+        evidence = await _evidence_of(state)
+        diagnosis = diagnose(evidence)
+        # An unfinished replacement adds its own member, unless too few voters are left for it.
+        may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
+        addition = await plan_addition(state, evidence, request) if may_add else None
+        await self._check_settings(findings, restores=request.action is Action.RESTORE and not addition)
         _check_diagnosis(findings, request, diagnosis, size)
         target = (
             None
             if findings.refused
             else await plan_target(state, request, activity.info().workflow_run_id or "")
         )
+        if target and addition:
+            target = target.model_copy(update={"addition": addition})
         if target and request.action is not Action.RESTORE:
             _check_mountable(findings, target)
         if target and request.source and request.source not in [member.pod for member in target.members]:
@@ -148,12 +156,12 @@ class RecoveryPlanActivities:
             return _plan(recovery=record.recovery, resume=resume)
         return None
 
-    async def _check_replacement(self, namespace: str, findings: Findings) -> None:
-        """A replacement that is not on hold could wipe a volume, or change the members of the new cluster."""
+    async def _check_replacement(self, namespace: str, findings: Findings) -> bool:
+        """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
         name, record = "no running replacement", await self._record(self._replacement_record, namespace)
         if record is None:
             findings.ok(name, "no replacement has a record in this namespace")
-            return
+            return False
         evidence = (
             f"the replacement of {record.replica} ({record.workflow_id}) is in phase {record.phase.value}"
         )
@@ -164,25 +172,26 @@ class RecoveryPlanActivities:
             findings.refuse(
                 name, evidence, WayOut(sentence="wait until it holds, or end it", commands=[stop])
             )
+        return True
 
-    async def _check_settings(self, request: RecoveryRequest, findings: Findings) -> None:
+    async def _check_settings(self, findings: Findings, *, restores: bool) -> None:
         if stopped := await stop_reason(self._tools):
             findings.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery")
-        if request.action is Action.RESTORE and self._tools.settings.snapshot_dir is None:
+        if restores and self._tools.settings.snapshot_dir is None:
             evidence = (
                 "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the worker cannot keep a snapshot of the source"
             )
             findings.refuse("snapshot directory", evidence, "set it for the worker, or use --local")
 
 
-async def _diagnosis_of(state: PreflightState) -> EtcdDiagnosis:
+async def _evidence_of(state: PreflightState) -> Evidence:
     """Ask again while the answer is unclear: a member follows its dead leader until the election timeout."""
     for _ in range(TRIES):
-        diagnosis = diagnose((await examine(state, WaitLimits(ANSWER_SECONDS))).evidence)
-        if diagnosis.cure is not Cure.UNKNOWN:
+        evidence = (await examine(state, WaitLimits(ANSWER_SECONDS))).evidence
+        if diagnose(evidence).cure is not Cure.UNKNOWN:
             break
         await asyncio.sleep(ELECTION_SECONDS)
-    return diagnosis
+    return evidence
 
 
 def _plan(**fields: object) -> Plan:

@@ -1,6 +1,6 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-The steps are in `recovery/procedure.py`.
+The steps are in `recovery/procedure.py`. If members have only left, `recovery/addition.py` adds them instead.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.input import accept
-from workflows.recovery import procedure
+from workflows.recovery import addition, procedure
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -88,6 +88,8 @@ class RecoverEtcd(TakesAnswers):
             elif run.target.action is Action.DELETE_OLD_DATA:
                 await procedure.delete_old_data(run)
                 return run.report.finish(Outcome.RECOVERED, "the old data is deleted")
+            elif run.target.addition:
+                return run.report.finish(Outcome.RECOVERED, await addition.add_members(run))
             else:
                 await self._wait_until_nodes_are_off()
                 await procedure.prepare_and_stop(run)
@@ -113,10 +115,15 @@ class RecoverEtcd(TakesAnswers):
         is_resumed = resume is not None and resume.step in IRREVERSIBLE
         if resume and not is_resumed and not run.request.dry_run:
             await self._take_over()
-            await procedure.roll_back(run, everything=True)
+            if run.target.addition:
+                await addition.roll_back(run, everything=resume.step is Phase.ADDING_MEMBERS)
+            else:
+                await procedure.roll_back(run, everything=True)
             run.steps.enter(Phase.PREFLIGHT)
             await self._plan_from_objects()
-        if run.plan.resume is None:
+        if run.plan.resume is None and run.target.addition:
+            await addition.examine(run)
+        if run.plan.resume is None and not run.target.addition:
             await procedure.examine(run)
         actions = [] if run.plan.refusals else actions_of(run.target)
         run.report.plan = run.plan.model_copy(update={"recovery": run.target, "actions": actions})
@@ -180,7 +187,9 @@ class RecoverEtcd(TakesAnswers):
 
     async def _roll_back(self, error: _Ended | Stopped | StepFailed) -> ReplacementResult:
         run = self._run
-        has_begun = "discard_restored_data" in run.steps.to_undo or "start_clients" in run.steps.to_undo
+        has_begun = bool(
+            run.steps.to_undo & {"discard_restored_data", "start_clients", "release_departed_pods"}
+        )
         was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
         if isinstance(error, StepFailed) and error.lost_lock:
             run.report.fail(
@@ -189,7 +198,7 @@ class RecoverEtcd(TakesAnswers):
             )
         try:
             if run.steps.to_undo:
-                await procedure.roll_back(run)
+                await (addition if run.target.addition else procedure).roll_back(run)
         except StepFailed as lost:
             run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {lost}; this run changes nothing any more")
         if isinstance(error, _Ended):

@@ -120,6 +120,10 @@ _RECOVERY_STANDINGS = {
     Phase.STOPPING: Standing(
         Changes.REVERSIBLE, "the clients and the members may be stopped; the members' data is untouched"
     ),
+    Phase.ADDING_MEMBERS: Standing(
+        Changes.REVERSIBLE,
+        "the voters run; the other pods may be kept stopped, and updateStrategy may be OnDelete",
+    ),
     Phase.ROLLING_BACK: Standing(
         Changes.REVERSIBLE,
         "a rollback is half done: clients and members may be stopped; their data is untouched",

@@ -6,10 +6,14 @@ write. To call that a lost quorum would send people to a restore, which loses wr
 
 from collections.abc import Mapping
 
+from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
+from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
+from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import WayOut
 
 WHICH_DATA = (
@@ -21,20 +25,45 @@ ADD_AGAIN = (
 )
 
 
-def pods_that_left(evidence: Evidence, following: Mapping[str, MemberStatus]) -> list[str]:
-    """Return the pods without a vote, if the voters are no majority of the pods and all of them answer; else none.
+def pods_without_vote(
+    evidence: Evidence, following: Mapping[str, MemberStatus], listed: list[Member]
+) -> list[str]:
+    """Return the pods without a voter, if every voter that has ever started answers; else none.
 
     A pod that follows another leader may have the real data, and the member list that was read may be the wrong one.
     """
     voting = {pod: status.member_id for pod, status in following.items() if not status.learner}
-    listed = {member.id for member in evidence.majority.members or [] if not member.learner}
+    voters = {member.id for member in listed if member.started and not member.learner}
     others = [status for pod, status in evidence.statuses.items() if pod not in following]
-    is_whole = bool(listed) and listed == set(voting.values())
-    if not is_whole or len(listed) >= quorum(len(evidence.members)):
-        return []
-    if any(status.leader_id != NOBODY for status in others):
+    if not voters or voters != set(voting.values()) or any(status.leader_id != NOBODY for status in others):
         return []
     return [member.name for member in evidence.members if member.name not in voting]
+
+
+def pods_that_left(evidence: Evidence, following: Mapping[str, MemberStatus]) -> list[str]:
+    """Return the pods without a voter, if so many have none that a replacement cannot add them."""
+    left, pods = (
+        pods_without_vote(evidence, following, evidence.majority.members or []),
+        len(evidence.members),
+    )
+    return left if pods - len(left) < quorum(pods) else []
+
+
+def recovery_adds_members(stateful_set: Object, container: Object) -> bool:
+    """Whether `recover` can add members: a learner's data must outlive its pod, and nothing else may add that pod."""
+    if not stateful_set["spec"].get("volumeClaimTemplates"):
+        return False
+    shape, _ = recognise(stateful_set, container)
+    return shape.join_method is JoinMethod.ADDED or shape.name == BITNAMI
+
+
+def add_by_recovery(stateful_set: Object) -> WayOut:
+    """Return the remedy for members that have left. The recovery compares the data on their volumes first."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    return WayOut(
+        sentence="restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
+        commands=[f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"],
+    )
 
 
 def after_members_left(evidence: Evidence, left: list[str]) -> EtcdDiagnosis:
@@ -48,10 +77,11 @@ def after_members_left(evidence: Evidence, left: list[str]) -> EtcdDiagnosis:
         MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding="has no voting member in the cluster")
         for pod in left
     ]
+    by_recovery = recovery_adds_members(evidence.stateful_set, evidence.container or {"name": ""})
     return EtcdDiagnosis(
         cure=Cure.REPAIR,
         summary=summary,
         failed=failed,
-        way_out=WayOut(sentence=ADD_AGAIN),
+        way_out=add_by_recovery(evidence.stateful_set) if by_recovery else WayOut(sentence=ADD_AGAIN),
         problem=Problem.MEMBERS_LEFT,
     )

@@ -27,6 +27,8 @@ class Phase(StrEnum):
     STOPPING = "stopping"
     SWITCHING = "switching"
     STARTING = "starting"
+    # A recovery that restores nothing has only this phase after its approval, and can always be rolled back.
+    ADDING_MEMBERS = "adding_members"
 
 
 BEFORE_THE_EDIT = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.PROTECTING)
@@ -41,7 +43,7 @@ JOINING = (Phase.ADDING, Phase.REJOINING)
 """Phases in which the new member's pod may be Ready although the member is not a voter yet."""
 REJOINED = (Phase.RESTORING, Phase.VERIFYING)
 """Phases in which the new member is a voter, and the temporary changes are undone."""
-REVERSIBLE = (*BEFORE_THE_REMOVAL, Phase.EXAMINING, Phase.PREPARING, Phase.STOPPING)
+REVERSIBLE = (*BEFORE_THE_REMOVAL, Phase.EXAMINING, Phase.PREPARING, Phase.STOPPING, Phase.ADDING_MEMBERS)
 IRREVERSIBLE = (Phase.SWITCHING, Phase.STARTING, *PAST_THE_REMOVAL)
 """The phases before and after the point of no return, of a replacement or of a recovery."""
 _FORWARD = (*REVERSIBLE, *IRREVERSIBLE)

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Self
 from pydantic import Field, StringConstraints, model_validator
 
 from replace_etcd.models import Input, Message
+from replace_etcd.models.addition import Addition
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath
 from replace_etcd.models.request import (
     WRITABLE,
@@ -192,6 +193,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """0 if this release of etcd cannot bump the revision."""
     snapshot_path: str = ""
     """The source's snapshot on the worker."""
+    addition: IfSet[Addition | None] = None
+    """Set if the remaining members have a quorum, so that the others are added and nothing is restored."""
 
     def member(self, pod: str) -> RecoveryMember:
         """Return the member of a pod."""

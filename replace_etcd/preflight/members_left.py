@@ -1,12 +1,18 @@
-"""Preflight: refuses a cluster that most of its members have left, with the commands that bring one member back.
+"""Preflight: refuses a cluster that most of its members have left, and says how they come back.
 
-The start scripts of an image cannot do that: they wait for a majority of the pods, or add a voter, which takes the
-quorum from a single member until the voter has started. So one pod starts etcd without the scripts, as a learner.
+Where `recover` cannot add them, as with data in an emptyDir, the refusal has the commands for one member. The start
+scripts of an image cannot add it: they wait for a majority of the pods, or add a voter, which takes the quorum from a
+single member until the voter has started. So one pod starts etcd without the scripts, as a learner.
 """
 
 import shlex
 
-from replace_etcd.diagnosis.members_left import WHICH_DATA, pods_that_left
+from replace_etcd.diagnosis.members_left import (
+    WHICH_DATA,
+    add_by_recovery,
+    pods_that_left,
+    recovery_adds_members,
+)
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, expects_entrypoint, usual_start
@@ -40,7 +46,11 @@ async def refuse_if_members_left(state: PreflightState) -> bool:
     begun = [pod for pod in left if any(belongs_to(member, pod) for member in state.members)]
     state.replica = (begun or left)[0]
     state.failed_member = listed_by_template(state)
-    way_out = _add_as_learner(state, is_listed=bool(begun)) if await _knows_how(state) else BY_HAND
+    way_out: WayOut | str = BY_HAND
+    if recovery_adds_members(state.stateful_set, state.etcd_container):
+        way_out = add_by_recovery(state.stateful_set)
+    elif await _knows_how(state):
+        way_out = _add_as_learner(state, is_listed=bool(begun))
     evidence = (
         f"{', '.join(left)} have no voting member; the voters in {', '.join(state.statuses)} have a quorum"
     )

@@ -40,6 +40,7 @@ PHASES = {
     Phase.STOPPING: "stops the clients and the members",
     Phase.SWITCHING: "switches the data; from here on it cannot be rolled back",
     Phase.STARTING: "starts the members, and then the clients",
+    Phase.ADDING_MEMBERS: "adds the members that have left, as learners",
 }
 WARNINGS = (Phase.HELD, Phase.ROLLING_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED, Outcome.ROLLED_BACK)
 _sending: set[asyncio.Task[None]] = set()

@@ -1,5 +1,6 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
+from replace_etcd.models.addition import Addition
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.recovery.choice import describe
 
@@ -11,6 +12,8 @@ def actions_of(target: RecoveryTarget) -> list[str]:
         return [
             f"delete the data that recoveries have kept on the volumes of {name}; --undo is impossible afterwards"
         ]
+    if addition := target.addition:
+        return _additions(target, addition)
     clients = ", ".join(map(str, target.clients))
     stop = (
         f"stop the clients {clients}, then every member of {name}"
@@ -38,6 +41,20 @@ def candidates_of(target: RecoveryTarget) -> list[str]:
     source = target.source.name if target.source else None
     ordered = sorted(target.candidates, key=lambda each: each.name != source)
     return [f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in ordered]
+
+
+def _additions(target: RecoveryTarget, addition: Addition) -> list[str]:
+    scripts = ", without the image's start scripts" if addition.skips_scripts else ""
+    return [
+        f"restore nothing, and lose no write: {', '.join(addition.voters)} and the clients keep running",
+        *(f"not use {describe(each)}" for each in target.candidates),
+        f"set updateStrategy to OnDelete, and stop {', '.join(addition.departed)}",
+        *(
+            f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
+            for pod in addition.departed
+        ),
+        "verify the cluster, and restore the StatefulSet; the old data stays on each volume",
+    ]
 
 
 def _new_volumes(target: RecoveryTarget) -> list[str]:

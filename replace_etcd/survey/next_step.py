@@ -35,7 +35,7 @@ def next_step(found: ExaminedEtcd, record: Record | None, *, has_neighbours: boo
     if surveyed.replacement is Replacement.POSSIBLE:
         return WayOut(sentence=f"replace {diagnosis.failed[0].pod}", commands=[f"replace-etcd start {which}"])
     advice = diagnosis.way_out
-    if advice is None or diagnosis.problem is Problem.MEMBERS_LEFT:
+    if advice is None or (diagnosis.problem is Problem.MEMBERS_LEFT and not advice.commands):
         why = advice.sentence if advice else f"{surveyed.why}; the plan has the details"
         return WayOut(sentence=why, commands=[plan])
     if advice.commands:

@@ -29,12 +29,12 @@ from replace_etcd.models.discovery import JoinMethod
 KUBECEPTION = "kubeception"
 BITNAMI = "bitnami/etcd"
 SCRIPTS = "/opt/bitnami/scripts"
-_START, _RUN = f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/run.sh"
+_START, RUN_ETCD = f"{SCRIPTS}/etcd/entrypoint.sh", f"{SCRIPTS}/etcd/run.sh"
 ENTRYPOINT = (
     f"{SCRIPTS}/libetcd.sh",
     _START,
     f"{SCRIPTS}/etcd/setup.sh",
-    _RUN,
+    RUN_ETCD,
     f"{SCRIPTS}/etcd/healthcheck.sh",
 )
 REMOVAL_MARKER = "member_removal.log"
@@ -184,7 +184,9 @@ def has_start_scripts(container: Object) -> bool:
 
 def usual_start(container: Object) -> list[str]:
     """Return the command line of a container that is written for the scripts in `ENTRYPOINT`."""
-    return arguments(container) if container.get("command") else [_START, *(container.get("args") or [_RUN])]
+    return (
+        arguments(container) if container.get("command") else [_START, *(container.get("args") or [RUN_ETCD])]
+    )
 
 
 def is_on(container: Object, name: str) -> bool:

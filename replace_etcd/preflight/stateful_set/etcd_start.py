@@ -33,6 +33,12 @@ async def check_etcd_start(state: PreflightState) -> None:
     await run_check(state, _options, _force_new_cluster, _other_membership_changes)
 
 
+async def check_start_of_learners(state: PreflightState) -> None:
+    """Like `check_etcd_start`, but allow preStop hooks: a recovery stops only pods that have no member."""
+    await run_check(state, _options, _force_new_cluster)
+    await _other_membership_changes(state, allowed="the preStop hook")
+
+
 def _container(state: PreflightState) -> tuple[Object, str]:
     spec = state.stateful_set["spec"]["template"]["spec"]
     index = container_index(spec, state.container)
@@ -214,10 +220,14 @@ def _without(path: str, text: str) -> Patch:
     )
 
 
-async def _other_membership_changes(state: PreflightState) -> None:
+async def _other_membership_changes(state: PreflightState, allowed: str | None = None) -> None:
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
     spec, name = state.stateful_set["spec"]["template"]["spec"], "membership"
-    found = list(membership_scripts(spec, state.joining))
+    found = [
+        each
+        for each in membership_scripts(spec, state.joining)
+        if not (allowed and each[0].startswith(allowed))
+    ]
     if found:
         said = "; ".join(f"{what} runs `{change}`" for what, _, change in found)
         evidence = f"{said}; nobody else may change the members during the replacement"

@@ -2,6 +2,7 @@
 
 import shlex
 
+from replace_etcd.kubernetes.edits.departed_pods import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
@@ -19,6 +20,10 @@ SWITCHING = (
     " different clusters. The next run finishes the switch."
 )
 AFTER = "The data is switched on every volume. The next run starts the members, and then their clients."
+ADDING = (
+    "Nothing is restored, and the voters keep running. The other pods may be kept stopped by the finalizer"
+    f" {FINALIZER}, and updateStrategy may be OnDelete. The next run undoes that, and adds the missing members."
+)
 
 
 def recovery_instructions(record: Record, target: RecoveryTarget, settings: Settings) -> str:
@@ -29,7 +34,7 @@ def recovery_instructions(record: Record, target: RecoveryTarget, settings: Sett
     lines = [
         remark(f"{name} of {namespace} is being recovered; phase: {record.phase.value}."),
         *([remark(one_line(record.reason))] if record.reason else []),
-        remark(state if record.furthest in IRREVERSIBLE else BEFORE),
+        remark(state if record.furthest in IRREVERSIBLE else ADDING if target.addition else BEFORE),
         remark("If this run and its Temporal are gone, continue from any machine with a kubeconfig:"),
         shlex.join([*resume, "--take-over", "the run is gone"]),
     ]

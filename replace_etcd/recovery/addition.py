@@ -1,0 +1,155 @@
+"""Decides whether a recovery adds members instead of restoring, and checks that they can be added."""
+
+from replace_etcd.diagnosis.evidence import Evidence
+from replace_etcd.diagnosis.majority import largest_group_with_leader
+from replace_etcd.diagnosis.members_left import pods_without_vote, recovery_adds_members
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models.addition import Addition
+from replace_etcd.models.recovery import Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.preflight.members.membership import peer_urls_by_template, refuse_members_without_pod
+from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.stateful_set.etcd_start import check_start_of_learners
+from replace_etcd.preflight.stateful_set.image_files import NotRead
+from replace_etcd.preflight.stateful_set.image_scripts import read_entrypoint
+from replace_etcd.recovery.choice import EMPTY_REVISION, certain_revision
+
+ONLY_FOR_A_RESTORE = ("clients that are not stopped",)
+"""The warnings of the plan that do not apply if members are added."""
+
+
+def addition_of(target: RecoveryTarget) -> Addition:
+    """Return the addition of a target that has one."""
+    if target.addition is None:
+        raise PreconditionFailed("this recovery adds no member")
+    return target.addition
+
+
+async def plan_addition(
+    state: PreflightState, evidence: Evidence, request: RecoveryRequest
+) -> Addition | None:
+    """Return the members to add, if the others have a quorum and the request asks for no other data."""
+    following = largest_group_with_leader(evidence.statuses)
+    voters = [pod for pod, status in following.items() if not status.learner]
+    asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
+    if not voters or request.action is not Action.RESTORE or asks_for_other_data:
+        return None
+    if not recovery_adds_members(state.stateful_set, state.etcd_container):
+        return None
+    listed = evidence.majority.members or await EtcdClient(state.tools).members_by(state, voters[0])
+    if not (departed := pods_without_vote(evidence, following, listed)):
+        return None
+    return Addition(
+        cluster_id=following[voters[0]].cluster_id,
+        voters=voters,
+        departed=sorted(departed, key=ordinal_of),
+        update_strategy=state.stateful_set["spec"]["updateStrategy"],
+        revision=state.stateful_set["status"]["updateRevision"],
+        command=state.etcd_container.get("command") or [],
+        trusts_voters=request.source is not None,
+    )
+
+
+def is_newer(candidate: Candidate, revision: int) -> bool:
+    """Whether a departed member has writes beyond the voters' revision, as if the voters had been wiped."""
+    return certain_revision(candidate) > revision
+
+
+def doubt_about(candidate: Candidate, cluster_id: str, revision: int) -> str:
+    """Return why a departed member's data may be the right data, and not the voters'; empty if nothing suggests so."""
+    if candidate.reading is Reading.NONE and not candidate.fingerprint:
+        return ""
+    if candidate.reading is not Reading.NONE and candidate.revision <= EMPTY_REVISION:
+        return ""
+    if is_newer(candidate, revision):
+        return f"it is {certain_revision(candidate) - revision} revisions AHEAD of the voters"
+    if candidate.cluster_id not in ("", cluster_id):
+        return f"it belongs to another cluster, {candidate.cluster_id}"
+    if candidate.has_other_history:
+        return "its history differs from the voters'"
+    return "it cannot be read, and the voters have no data" if revision <= EMPTY_REVISION else ""
+
+
+def with_verdict(candidate: Candidate, cluster_id: str, revision: int) -> Candidate:
+    """Return the candidate with the reason why it is not used."""
+    usual = (
+        candidate.problem if candidate.reading is Reading.NONE else "it is not newer than the voters' data"
+    )
+    return candidate.model_copy(update={"verdict": doubt_about(candidate, cluster_id, revision) or usual})
+
+
+def check_data(findings: Findings, target: RecoveryTarget) -> None:
+    """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
+    addition, revision = addition_of(target), target.serving_revision
+    voters = f"the voters in {', '.join(addition.voters)} have a quorum, at revision {revision}"
+    doubts = {each.name: doubt_about(each, addition.cluster_id, revision) for each in target.candidates}
+    if not (said := "; ".join(f"{pod}: {doubt}" for pod, doubt in doubts.items() if doubt)):
+        findings.ok("which data", f"{voters}, and no volume has newer data")
+    elif addition.trusts_voters:
+        findings.warn("which data", f"{voters}; as requested, other data is set aside: {said}")
+    else:
+        way_out = (
+            f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise scale"
+            f" {target.stateful_set} to 0 without deleting its claims, and name the pod with the right data instead"
+        )
+        findings.refuse("which data", f"{voters}, but may have been started anew: {said}", way_out)
+
+
+async def check_learners(
+    state: PreflightState, target: RecoveryTarget, health: ClusterHealth
+) -> RecoveryTarget:
+    """Check that learners can join these voters, and return the target with what the learners need."""
+    addition, findings = addition_of(target), state.findings
+    state.statuses, state.members = health.statuses, health.members or []
+    _check_voters(findings, health)
+    answering = {status.member_id for status in health.statuses.values()}
+    others = [each for each in state.members if each.id not in answering]
+    if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
+        refuse_members_without_pod(state, strangers)
+    for member in map(target.member, addition.departed):
+        state.replica = member.pod
+        url = member.peer_url or ",".join(peer_urls_by_template(state, member.name))
+        target = target.with_members([member.model_copy(update={"peer_url": url})])
+        if not url or any(map(is_address, url.split(","))):
+            evidence = (
+                f"neither the pod template nor the voters show a peer URL with a host name for {member.pod}"
+            )
+            findings.refuse("peer URL", evidence, "name every member in --initial-cluster, under OnDelete")
+        if member.lost_node:
+            evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
+            way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
+            findings.refuse("nodes", evidence, way_out)
+    await check_start_of_learners(state)
+    addition = addition.model_copy(update={"skips_scripts": await _has_scripts(state)})
+    return target.model_copy(update={"addition": addition, "clients": []})
+
+
+def _check_voters(findings: Findings, health: ClusterHealth) -> None:
+    problems = [*map(str, health.alarms or []), *filter(None, [health.difference])]
+    way_out = "a new member would copy this: fix it first; `replace-etcd diagnose` has the details"
+    findings.judge("the voters", not problems, "; ".join(problems) or "no alarm, and equal hashkv", way_out)
+    version = health.versions[0]
+    if version_tuple(version)[:2] < LEARNERS_SINCE:
+        findings.refuse("learners", f"etcd {version} has no learners", "add the members by hand")
+    elif not joins_as_learner(version, "auto"):
+        evidence = (
+            f"etcd {version} does not persist the promotion of a learner, which breaks an upgrade to 3.6"
+        )
+        findings.warn("learners", evidence, "upgrade to the newest 3.5 before you upgrade to 3.6")
+
+
+async def _has_scripts(state: PreflightState) -> bool:
+    if not has_start_scripts(state.etcd_container):
+        return False
+    try:
+        return bool(await read_entrypoint(state, state.statuses))
+    except NotRead as error:
+        evidence = f"it is not known whether the image has start scripts: {error}"
+        state.findings.refuse(
+            "scripts of the image", evidence, "put the voters' image back into the template"
+        )
+        return False
