@@ -77,7 +77,9 @@ def after_members_left(evidence: Evidence, left: list[str]) -> EtcdDiagnosis:
         MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding="has no voting member in the cluster")
         for pod in left
     ]
-    by_recovery = recovery_adds_members(evidence.stateful_set, evidence.container or {"name": ""})
+    by_recovery = recovery_adds_members(
+        evidence.stateful_set, evidence.container or {"name": evidence.members[0].container}
+    )
     return EtcdDiagnosis(
         cure=Cure.REPAIR,
         summary=summary,

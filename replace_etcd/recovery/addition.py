@@ -1,5 +1,7 @@
 """Decides whether a recovery adds members instead of restoring, and checks that they can be added."""
 
+from dataclasses import replace
+
 from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.diagnosis.members_left import pods_without_vote, recovery_adds_members
@@ -33,6 +35,11 @@ async def plan_addition(
     state: PreflightState, evidence: Evidence, request: RecoveryRequest
 ) -> Addition | None:
     """Return the members to add, if the others have a quorum and the request asks for no other data."""
+    # Pods that have lost their members and their data can form an empty cluster, which outnumbers the voters.
+    with_data = [each for each in evidence.members if each.status and each.status.revision > EMPTY_REVISION]
+    if with_data:
+        members = [each if each in with_data else replace(each, answer=None) for each in evidence.members]
+        evidence = replace(evidence, members=members)
     following = largest_group_with_leader(evidence.statuses)
     voters = [pod for pod, status in following.items() if not status.learner]
     asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
@@ -40,7 +47,7 @@ async def plan_addition(
         return None
     if not recovery_adds_members(state.stateful_set, state.etcd_container):
         return None
-    listed = evidence.majority.members or await EtcdClient(state.tools).members_by(state, voters[0])
+    listed = await EtcdClient(state.tools).members_by(state, voters[0])
     if not (departed := pods_without_vote(evidence, following, listed)):
         return None
     return Addition(

@@ -61,9 +61,9 @@ async def test_a_rollback_puts_the_hook_back(product):
 
 
 @carries_out("preflight.members_left._add_as_learner")
-async def test_two_members_have_left_and_come_back(product):
-    """The remedy brings the first one back, and a replacement the second one."""
-    chart = await Chart(product).install()
+async def test_two_members_in_an_empty_dir_have_left_and_come_back(product):
+    """`recover` needs claims. The remedy brings the first member back, and a replacement the second member."""
+    chart = await Chart(product).install(volume={"emptyDir": {}})
     await chart.kubectl("cordon", "node-3")  # or the two pods would start an empty cluster of their own
     await chart.leave("vault-2")
     await chart.kubectl("delete", "pod", "vault-2")

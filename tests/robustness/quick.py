@@ -47,6 +47,14 @@ ELSEWHERE = {
         ),
         "steps of a recovery that tests/nodes/test_recovery.py or tests/workflows runs, without faults",
     ),
+    **dict.fromkeys(
+        (
+            *("examine_departed_data", "stop_departed_pods", "confirm_departed_data", "add_learner"),
+            *("start_learner", "promote_learner", "verify_added_members", "release_departed_pods"),
+            "remove_learner",
+        ),
+        "learners need etcd's files; tests/e2e/test_members_left.py loses the answer to each change of these steps",
+    ),
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",
     "survey_etcd": "only reads, in a workflow of its own",

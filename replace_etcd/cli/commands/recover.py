@@ -84,7 +84,8 @@ def recover(
 
     Restores the newest data of any member, or a snapshot, on every volume. The
     last writes may be lost, so the plan is approved by typing the name of etcd's
-    StatefulSet. The old data stays on each volume.
+    StatefulSet. The old data stays on each volume. If members have only left, and
+    the others have a quorum, it restores nothing and adds the missing members.
 
     In local mode, the command shows the plan, asks, and follows the recovery.
     If it is interrupted, the same command continues the recovery.

@@ -1,0 +1,80 @@
+"""Members have left, and `recover` adds them again, on real kubelets."""
+
+import json
+
+import pytest
+
+from lab.real_nodes.models import Reset
+from tests.nodes.chart import PODS, Chart
+from tests.support.backends.real_nodes import etcd_of, probe, reset
+from tests.support.members_left import all_vote, leave, undisturbed
+from tests.support.recovery import recover
+from tests.support.way_out import carries_out, command_lines, paste
+
+pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+
+
+def on(series, shape=None):
+    return pytest.param(series, shape, marks=pytest.mark.needs(f"etcd-{series}"))
+
+
+@pytest.mark.parametrize(("series", "shape"), [on("3.7"), on("3.6", "kamaji"), on("3.5", "bitnami")])
+async def test_two_of_three_come_back_under_a_writer(product, series, shape):
+    """Kubeception's pods are `OrderedReady`, and here Ready only with a quorum."""
+    patch = [] if shape else [probe("/health")]
+    await reset(product, Reset(options={"etcd": etcd_of(series), "shape": shape}, patch=patch))
+    pods = product.backend.shape.replicas(3)
+    await product.lab.start_traffic()
+    await leave(product, pods[0], pods[2], pods[1])
+    before = await undisturbed(product, pods[0])
+    await all_vote(product, await recover(product, product.backend.shape.stateful_set))
+    assert await undisturbed(product, pods[0]) == before
+
+
+async def left_by_the_hook(product):
+    chart = await Chart(product).install()
+    await chart.leave(PODS[2])
+    await chart.leave(PODS[1])
+    return chart
+
+
+async def are_back(chart):
+    assert [(each[1], each[-1]) for each in await chart.members()] == [("started", "false")] * 3
+    for member_id, _, pod, *_ in await chart.members():
+        assert "kept" in await chart.etcdctl(pod, "get", "key", "--consistency=s")
+        if pod != PODS[0]:
+            assert await chart.kubectl("exec", pod, "--", "cat", "/disk/db/member_id") == f"{member_id}\n"
+    assert await chart._survivor() == chart.first_pod
+
+
+async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_it(product):
+    chart = await left_by_the_hook(product)
+    await chart.kubectl("cordon", "node-3")
+    result = await recover(product, "vault", "vault", limits={"rejoin": "PT40S"})
+    assert (result.outcome, "the new voters stay: vault-1" in result.reason) == ("rolled_back", True), (
+        result.reason
+    )
+    assert (len(await chart.members()), await chart.spec()) == (2, chart.before)
+
+    await chart.kubectl("uncordon", "node-3")
+    result = await recover(product, "vault", "vault")
+    assert result.outcome == "recovered", result.reason
+    await are_back(chart)
+    assert await chart.spec() == chart.before
+
+
+@carries_out("activities.recovery_departed._restore_strategy")
+async def test_a_rollout_that_stands_does_not_restart_the_last_member(product):
+    """The rollout waits for the last pod, and would go on as soon as that pod is Ready."""
+    chart = await left_by_the_hook(product)
+    readiness = {"exec": {"command": ["etcdctl", "get", "key"]}, "periodSeconds": 1, "timeoutSeconds": 5}
+    change = [{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe", "value": readiness}]
+    await chart.kubectl("patch", "statefulset", "vault", "--type=json", "-p", json.dumps(change))
+    before = await chart.spec()
+
+    result = await recover(product, "vault", "vault")
+    assert result.outcome == "recovered", result.reason
+    await are_back(chart)
+    (stays,) = [each for each in result.left if "a rollout would restart vault-0;" in each]
+    await paste(command_lines(stays), product.lab.kubeconfig, product.directory)
+    assert await chart.spec() == before
