@@ -13,6 +13,7 @@ from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.pods.member_pods import claim_names
+from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Problem
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Plan, Resume
@@ -85,7 +86,7 @@ class RecoveryPlanActivities:
             if findings.refused
             else await plan_target(state, request, activity.info().workflow_run_id or "")
         )
-        if target and addition:
+        if target and addition and all(isinstance(each.volume, Claim) for each in target.members):
             target = target.model_copy(update={"addition": addition})
         if target and request.action is not Action.RESTORE:
             _check_mountable(findings, target)

@@ -31,8 +31,8 @@ async def test_two_of_three_come_back_under_a_writer(product, series, shape):
     assert await undisturbed(product, pods[0]) == before
 
 
-async def left_by_the_hook(product):
-    chart = await Chart(product).install()
+async def left_by_the_hook(product, **options):
+    chart = await Chart(product).install(**options)
     await chart.leave(PODS[2])
     await chart.leave(PODS[1])
     return chart
@@ -65,8 +65,8 @@ async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_
 
 @carries_out("activities.recovery_departed._restore_strategy")
 async def test_a_rollout_that_stands_does_not_restart_the_last_member(product):
-    """The rollout waits for the last pod, and would go on as soon as that pod is Ready."""
-    chart = await left_by_the_hook(product)
+    """The rollout waits for the last pod, and would go on as soon as that pod is Ready. The claims are exclusive."""
+    chart = await left_by_the_hook(product, access_mode="ReadWriteOncePod")
     readiness = {"exec": {"command": ["etcdctl", "get", "key"]}, "periodSeconds": 1, "timeoutSeconds": 5}
     change = [{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe", "value": readiness}]
     await chart.kubectl("patch", "statefulset", "vault", "--type=json", "-p", json.dumps(change))
