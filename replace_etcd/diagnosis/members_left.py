@@ -10,8 +10,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
-from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import WayOut
@@ -51,10 +50,9 @@ def pods_that_left(evidence: Evidence, following: Mapping[str, MemberStatus]) ->
 
 def recovery_adds_members(stateful_set: Object, container: Object) -> bool:
     """Whether `recover` can add members: a learner's data must outlive its pod, and nothing else may add that pod."""
-    if not stateful_set["spec"].get("volumeClaimTemplates"):
-        return False
-    shape, _ = recognise(stateful_set, container)
-    return shape.join_method is JoinMethod.ADDED or shape.name == BITNAMI
+    return bool(stateful_set["spec"].get("volumeClaimTemplates")) and accepts_learners(
+        stateful_set, container
+    )
 
 
 def add_by_recovery(stateful_set: Object) -> WayOut:

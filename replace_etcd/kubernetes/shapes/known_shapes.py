@@ -172,6 +172,12 @@ def why_not_adding(stateful_set: Object, container: Object) -> str:
     return "" if re.search(r"\bmember\s+add\b", " ".join(scripts)) else "no init container runs `member add`"
 
 
+def accepts_learners(stateful_set: Object, container: Object) -> bool:
+    """Whether a pod can start as a learner: nothing else adds members, or only scripts that can be skipped do."""
+    shape, _ = recognise(stateful_set, container)
+    return shape.join_method is JoinMethod.ADDED or shape.name == BITNAMI
+
+
 def expects_entrypoint(stateful_set: Object, container: Object) -> bool:
     """Whether the template is written for the bitnami entrypoint scripts, and does not override the entrypoint."""
     return recognise(stateful_set, container)[0].name == BITNAMI and _keeps_entrypoint(container)
