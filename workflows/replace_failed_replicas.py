@@ -34,9 +34,10 @@ with workflow.unsafe.imports_passed_through():
         in_words,
         worst_outcome,
     )
+    from replace_etcd.models.fleet_size import fitted
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.result import Outcome, Overview, Progress
+    from replace_etcd.models.result import Outcome, Overview, Progress, Step
     from replace_etcd.temporal.details import rejection
     from replace_etcd.temporal.failed_replicas import page
     from replace_etcd.temporal.text_limits import show_page
@@ -135,7 +136,12 @@ class ReplaceFailedReplicas(TakesAnswers):
                 await self._audit.conclude()
             self._replicas.state.told = delivered
             request = self._replicas.request.model_dump(mode="json", exclude_unset=True)
-            workflow.continue_as_new(args=[request, self._replicas.state])
+            state = self._replicas.state
+            workflow.continue_as_new(
+                args=fitted(
+                    state.replicas, lambda rows: [request, state.model_copy(update={"replicas": rows})]
+                )
+            )
 
     def _audit_replica_count(self) -> None:
         """Where an event or a notification names the replica, give the number of failed replicas instead."""
@@ -159,20 +165,24 @@ class ReplaceFailedReplicas(TakesAnswers):
             "; ".join(filter(None, [found, first, reason, *state.not_seen])),
         )
         self._publish()
-        result = FailedReplicasResult(
-            outcome=outcome,
-            reason=self._reason,
-            approved_by=state.approved.approver if state.approved else None,
-            steps=self.progress().steps[:MAX_STEPS_IN_RESULT],
-            replicas=state.replicas,
-            counts=counts(state.replicas),
-        )
+        result = fitted(state.replicas, lambda rows: self._result(outcome, rows))
         self._audit.note_result(result)
         await self._audit.conclude()
         if outcome in GOOD:
             return result
         kind = ERROR_TYPES.get(outcome, "Stopped")
         raise ApplicationError(self._reason, result, type=kind, non_retryable=True)
+
+    def _result(self, outcome: Outcome, rows: list[FailedReplica]) -> FailedReplicasResult:
+        approved = self._replicas.state.approved
+        return FailedReplicasResult(
+            outcome=outcome,
+            reason=self._reason,
+            approved_by=approved.approver if approved else None,
+            steps=_steps(rows)[:MAX_STEPS_IN_RESULT],
+            replicas=rows,
+            counts=counts(rows),
+        )
 
     def _publish(self) -> None:
         rows, approval = self._replicas.state.replicas, self._approval
@@ -183,23 +193,25 @@ class ReplaceFailedReplicas(TakesAnswers):
     @workflow.query(name="progress")
     def progress(self) -> Progress:
         """Return the progress, with one step for each replacement that has ended."""
-        question, ended = self._approval.open, self._replicas.at(Stage.ENDED, Stage.RECOVERED)
+        return fitted(self._replicas.state.replicas, self._progress)
+
+    def _progress(self, rows: list[FailedReplica]) -> Progress:
+        question = self._approval.open
         return Progress(
             phase=self._phase,
             outcome=self._outcome,
-            steps=[each.as_step() for each in sorted(ended, key=lambda each: str(each.ended_at))],
+            steps=_steps(rows),
             waiting_for=question.waiting_for if question else None,
             waiting_since=question.since if question else None,
             choices=self._approval.choices,
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
-            overview=self._overview(),
+            overview=self._overview(rows),
             rejected_signal=self._rejections.last,
         )
 
-    def _overview(self) -> Overview:
+    def _overview(self, rows: list[FailedReplica]) -> Overview:
         if self._phase is Phase.WAITING_FOR_APPROVAL:
-            rows = self._replicas.state.replicas
             return Overview(changes=changes_of_replicas(rows), findings=findings_of_replicas(rows))
         return Overview(running={each.workflow_id: each.run_id for each in self._replicas.at(Stage.RUNNING)})
 
@@ -214,13 +226,18 @@ class ReplaceFailedReplicas(TakesAnswers):
     @workflow.query(name="replicas")
     def replicas(self) -> list[FailedReplica]:
         """Return every failed replica with its stage and its outcome."""
-        return self._replicas.state.replicas
+        return fitted(self._replicas.state.replicas, list)
 
     @workflow.signal(name="replica_told")
     def replica_told(self, told: ReplicaEvent) -> None:
         """Receive the report that a child is on hold, or has ended."""
         self._replicas.note_event(told)
         self._publish()
+
+
+def _steps(rows: list[FailedReplica]) -> list[Step]:
+    ended = [each for each in rows if each.stage in (Stage.ENDED, Stage.RECOVERED)]
+    return [each.as_step() for each in sorted(ended, key=lambda each: str(each.ended_at))]
 
 
 def _history_is_long() -> bool:

@@ -1,6 +1,5 @@
 """All failed replicas under one approval: a few at a time, the most endangered first, until too many fail."""
 
-from datetime import UTC, datetime
 
 import pytest
 from pydantic import ValidationError
@@ -10,7 +9,6 @@ from temporalio.exceptions import ApplicationError
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.views import details_of
 from replace_etcd.models.failed_replicas import (
-    FailedReplica,
     FailedReplicasRequest,
     FailedReplicasResult,
     RunningReplacements,
@@ -20,12 +18,10 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import Replacement, SurveyResult
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.failed_replicas import page
 from tests.support.holds import asked, waiting
 from tests.support.script import PLAN, REFUSING, TARGET
 from tests.support.whole_node import etcd, has_failed, replacing
 from workflows import replace_failed_replicas
-from workflows.fleet.replicas import MOST_REPLICAS
 
 OFF = {"node_ready": False, "node_lease": "then"}
 
@@ -338,22 +334,11 @@ async def test_a_long_history_is_continued_by_a_new_one(whole, monkeypatch):
     assert limit + most_at_once * (first - 100) / 3 < 10_000
 
 
-def test_maximum_number_of_replicas_fits_into_a_payload():
-    at = datetime(2026, 1, 1, tzinfo=UTC)
-    rows = [
-        FailedReplica(
-            user_cluster=f"user-cluster-{number}",
-            stateful_set="kube-etcd",
-            replica="kube-etcd-1",
-            node="node-4.zone-1.example",
-            approved_digest="0" * 24,
-            started_at=at,
-        )
-        for number in range(MOST_REPLICAS)
-    ]
-    for row in rows:
-        row.end(Outcome.REFUSED, "x" * 1000, at)
-    steps = [row.as_step() for row in rows[: replace_failed_replicas.MAX_STEPS_IN_RESULT]]
-    result = FailedReplicasResult(outcome=Outcome.REFUSED, replicas=rows, steps=steps)
-    assert len(result.model_dump_json()) < 2 * 1024 * 1024
-    assert len(page("replace-failed-etcd.all", rows, reason="x" * 1000)) < 20_000
+async def test_replica_is_refused_if_the_state_has_no_room_for_its_free_volumes(whole, monkeypatch):
+    monkeypatch.setattr("workflows.fleet.replicas.ROOM_FOR_REPLICAS", 2000)
+    volumes = [f"{number}".ljust(253, "v") for number in range(1000)]
+    whole.script.answers["preflight"] = PreflightResult(
+        plan=PLAN.model_copy(update={"free_volumes": volumes})
+    )
+    result = await whole.failed(await whole.start(dry_run=True, new_volume=True))
+    assert ["cannot keep track of more" in each.reason for each in result.replicas] == [True, True]

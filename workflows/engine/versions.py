@@ -65,6 +65,11 @@ def plan_of_an_alert_is_announced() -> bool:
     return workflow.patched("a-plan-of-an-alert-is-announced")
 
 
+def state_fits_a_payload() -> bool:
+    """Whether the run of many replicas leaves out the replicas for which its state has no room."""
+    return workflow.patched("the-state-fits-a-payload")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -73,7 +73,10 @@ class FleetApproval:
         request, planned = self._replicas.request, self._replicas.at(Stage.PLANNED)
         named = ", ".join(f"{each.replica} of {each.user_cluster}" for each in planned[:MAX_NAMED_REPLICAS])
         more = f" and {len(planned) - MAX_NAMED_REPLICAS} more" if len(planned) > MAX_NAMED_REPLICAS else ""
-        lost = [f"{node} is not Ready" for node in self._replicas.lost_nodes()]
+        nodes = self._replicas.lost_nodes()
+        lost = [f"{node} is not Ready" for node in nodes[:MAX_NAMED_REPLICAS]]
+        if len(nodes) > len(lost):
+            lost.append(f"{len(nodes) - len(lost)} more nodes are not Ready")
         found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
         why = (
             f"{found}; to be replaced, {request.at_once} at once: {named}{more}{_claims_and_volumes(planned)}"

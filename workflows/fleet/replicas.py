@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import cached_property
+from itertools import accumulate
 
 from temporalio import workflow
 from temporalio.exceptions import (
@@ -12,6 +14,7 @@ from temporalio.exceptions import (
     WorkflowAlreadyStartedError,
 )
 
+from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.errors import reason_of
 
@@ -30,6 +33,7 @@ with workflow.unsafe.imports_passed_through():
         Stage,
         digest,
     )
+    from replace_etcd.models.fleet_size import ROOM_FOR_REPLICAS, ROOM_FOR_STEPS, room_for, size_of
     from replace_etcd.models.free_volumes import VolumeDemand, has_room, with_demand
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.plan import Plan, Verdict
@@ -44,8 +48,12 @@ NO_VOLUME_LEFT = (
     "new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first; add a volume,"
     " then start again"
 )
+NO_ROOM_LEFT = (
+    "new volume: this run cannot keep track of more free PersistentVolumes; start again when it has ended"
+)
 MOST_REPLICAS = 2_000
-"""The state that a run passes to its continue-as-new is limited to 2 MB."""
+"""With very long names, fewer replicas fit into the state that a run passes to its continue-as-new."""
+MOST_NOT_SEEN, LONGEST_NOT_SEEN = 10, 500
 
 
 class FailedReplicas:
@@ -71,9 +79,15 @@ class FailedReplicas:
             raise ApplicationError(why, non_retryable=True) from error
         self.state.admin_cluster = running.admin_cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
-        self.state.replicas, self.state.not_seen = rows, found.not_seen
+        fitting = sum(size <= ROOM_FOR_REPLICAS for size in accumulate(map(self._room_for, rows)))
+        if fitting < len(rows) and versions.state_fits_a_payload():
+            rows = rows[:fitting]
+        self.state.replicas = rows
+        self.state.not_seen = [each[:LONGEST_NOT_SEEN] for each in found.not_seen[:MOST_NOT_SEEN]]
+        if (more := len(found.not_seen) - MOST_NOT_SEEN) > 0:
+            self.state.not_seen.append(f"{more} more could not be read")
         if (left_out := len(etcds) - len(rows)) > 0:
-            self.state.not_seen = [*found.not_seen, f"{left_out} more have failed: start again for them"]
+            self.state.not_seen.append(f"{left_out} more have failed: start again for them")
         for row in self.at(Stage.ENDED):
             self._ended(row)
 
@@ -95,6 +109,9 @@ class FailedReplicas:
 
     def _workflow_id_of(self, row: FailedReplica) -> str:
         return f"{prefix_of(REPLACEMENT_PREFIX, self.state.admin_cluster)}{row.user_cluster}"
+
+    def _room_for(self, row: FailedReplica) -> int:
+        return room_for(row, self._workflow_id_of(row), new_volume=self.request.new_volume)
 
     def at(self, *stages: Stage) -> list[FailedReplica]:
         """Return the replicas at these stages, the most endangered first."""
@@ -134,12 +151,24 @@ class FailedReplicas:
         for row, volumes in zip(rows, await asyncio.gather(*map(self.plan, rows)), strict=True):
             if not volumes:
                 continue
-            demand = VolumeDemand(volumes=volumes)
-            if has_room(demand, self.state.volume_demands):
-                self.state.volume_demands = with_demand(self.state.volume_demands, demand)
-            else:
-                row.end(Outcome.REFUSED, NO_VOLUME_LEFT, workflow.now())
+            if why := self._reserve(VolumeDemand(volumes=volumes)):
+                row.end(Outcome.REFUSED, why, workflow.now())
                 self._ended(row)
+
+    def _reserve(self, demand: VolumeDemand) -> str:
+        """Count one of the free volumes as taken; returns why that is not possible, or an empty string."""
+        if not has_room(demand, self.state.volume_demands):
+            return NO_VOLUME_LEFT
+        demands = with_demand(self.state.volume_demands, demand)
+        if size_of(demands) > self._room_for_demands and versions.state_fits_a_payload():
+            return NO_ROOM_LEFT
+        self.state.volume_demands = demands
+        return ""
+
+    @cached_property
+    def _room_for_demands(self) -> int:
+        """The state has no steps, so the demands also get the room that the result needs for steps."""
+        return ROOM_FOR_REPLICAS + ROOM_FOR_STEPS - sum(map(self._room_for, self.state.replicas))
 
     async def plan(self, row: FailedReplica) -> list[str]:
         """Run the preflight for one replica, and return the free volumes of which it needs one.

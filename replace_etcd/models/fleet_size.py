@@ -1,0 +1,66 @@
+"""Keeps the result, the progress and the state of `ReplaceFailedReplicas` below Temporal's limit of 2 MiB a payload.
+
+A run takes only as many replicas as fit with the shortest texts. Each payload then has the longest texts that fit.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from pydantic_core import to_json
+
+from replace_etcd.models.failed_replicas import LONGEST_REASON, FailedReplica, Stage
+from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import LONG_AGO
+
+MOST_BYTES = 2_000_000
+ROOM_FOR_REPLICAS, ROOM_FOR_STEPS = 1_750_000, 190_000
+"""The rest is for the request, the answers, and the run's own reason."""
+SHORTEST_REASON, SHORTEST_NAME = 10, 63
+LONGEST_POD, LONGEST_NODE = 63, 253
+T = TypeVar("T")
+
+
+def size_of(value: object) -> int:
+    """The bytes of a value's JSON."""
+    return len(to_json(value))
+
+
+def room_for(row: FailedReplica, workflow_id: str, *, new_volume: bool) -> int:
+    """The most bytes that this replica may need later, with the shortest texts."""
+    name, moment = "x" * SHORTEST_NAME + "…" if new_volume else "", LONG_AGO.replace(microsecond=1)
+    grown = {
+        "replica": row.replica or "x" * LONGEST_POD,
+        "node": row.node or "x" * LONGEST_NODE,
+        "stage": Stage.ALREADY_RUNNING,
+        "outcome": Outcome.LEFT_INCOMPLETE,
+        "reason": "\0" * SHORTEST_REASON + "…",
+        "workflow_id": row.workflow_id or workflow_id,
+        "run_id": "x" * 36,
+        "started_at": moment,
+        "ended_at": moment,
+        "approved_digest": "x" * 24,
+        "digest_without_node": "x" * 24,
+        "lost_lease": moment.isoformat(),
+        "claim_to_delete": name,
+        "volume_to_keep": name,
+    }
+    return size_of(row.model_copy(update=grown)) + len(",")
+
+
+def fitted(rows: Sequence[FailedReplica], build: Callable[[list[FailedReplica]], T]) -> T:
+    """Build a payload from the replicas, with their texts cut as far as the limit requires."""
+    payload = build(list(rows))
+    for length in (LONGEST_REASON // 2, LONGEST_REASON // 6, SHORTEST_REASON):
+        if size_of(payload) <= MOST_BYTES:
+            break
+        payload = build([_shortened(row, length) for row in rows])
+    return payload
+
+
+def _shortened(row: FailedReplica, length: int) -> FailedReplica:
+    of_name = max(length, SHORTEST_NAME)
+    lengths = {"reason": length, "claim_to_delete": of_name, "volume_to_keep": of_name}
+    texts = {field: (getattr(row, field), most) for field, most in lengths.items()}
+    return row.model_copy(
+        update={field: f"{text[:most]}…" for field, (text, most) in texts.items() if len(text) > most}
+    )
