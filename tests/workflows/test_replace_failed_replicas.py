@@ -1,6 +1,5 @@
 """All failed replicas under one approval: a few at a time, the most endangered first, until too many fail."""
 
-
 import pytest
 from pydantic import ValidationError
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
