@@ -6,6 +6,7 @@ it.
 
 from __future__ import annotations
 
+import secrets
 from datetime import timedelta
 
 import structlog
@@ -17,7 +18,7 @@ from replace_etcd.api.lookup import FoundRun
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable
-from replace_etcd.models import Input, Message
+from replace_etcd.models import Input, Message, shown_question
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Resolution, SignedReason, Who
 from replace_etcd.temporal import replacements, search_attributes
@@ -65,9 +66,18 @@ class AnswerResponse(Message):
 
 
 async def decide(
-    services: Services, name: str, caller: Caller, *, update: str, verdict: ApprovalBody
+    services: Services,
+    name: str,
+    caller: Caller,
+    *,
+    update: str,
+    verdict: ApprovalBody,
+    question: str | None = None,
 ) -> AnswerResponse:
-    """Approve or decline; whoever requested a replacement cannot approve it."""
+    """Approve or decline; whoever requested a replacement cannot approve it.
+
+    With `question`, the id of the question that a page has shown, no other question accepts the answer.
+    """
     found = await lookup.find(services, name)
     argument = Approval(approver=caller.name, comment=verdict.comment)
     if update == "approve" and found.is_recovery:
@@ -76,42 +86,57 @@ async def decide(
         raise Problem(
             422, "invalid-input", f"confirm approves a recovery, and {found.workflow_id} is a replacement"
         )
-    if update == "approve" and _requested_by(found) == caller.name:
+    if update == "approve" and requested_by(found) == caller.name:
         what = "recovery" if found.is_recovery else "replacement"
         why = f"{caller.name} requested this {what}, so somebody else has to approve it"
         await _record_rejected(services, found, update, argument, why)
         raise Problem(403, "four-eyes", why)
-    return await _send(services, found, caller, update, argument)
+    return await _send(services, found, caller, update, argument, question=question)
 
 
 async def answer(
-    services: Services, name: str, caller: Caller, update: str, body: ReasonBody
+    services: Services,
+    name: str,
+    caller: Caller,
+    update: str,
+    body: ReasonBody,
+    *,
+    question: str | None = None,
 ) -> AnswerResponse:
-    """Abort, resolve, or confirm that the node is down."""
+    """Abort, resolve, or confirm that the node is down; `question` is as in `decide`."""
     found = await lookup.find(services, name)
     argument: Input = SignedReason(by=caller.name, reason=body.reason)
     if isinstance(body, NodeDownBody):
         argument = NodeDown(by=caller.name, reason=body.reason, out_of_service=body.out_of_service)
     if isinstance(body, ResolveBody):
         argument = Resolution(choice=body.choice, by=caller.name, reason=body.reason)
-    return await _send(services, found, caller, update, argument)
+    return await _send(services, found, caller, update, argument, question=question)
 
 
-def _requested_by(found: FoundRun) -> str | None:
+def requested_by(found: FoundRun) -> str | None:
     """Who requested the run: from its search attributes, or from the audit if no worker has begun the run."""
     described = found.described
     by = described.typed_search_attributes.get(search_attributes.REQUESTED_BY) if described else None
     return by or (found.details.replacement.requested_by if found.details else None)
 
 
+def handle_of(services: Services, found: FoundRun) -> replacements.Handle:
+    """The handle for queries and answers; the run of a whole node may have continued under another run id."""
+    run_id = found.described.run_id if found.described else found.run_id
+    return replacements.handle(services.client, found.workflow_id, run_id)
+
+
 async def _send(
-    services: Services, found: FoundRun, caller: Caller, update: str, argument: Input
+    services: Services, found: FoundRun, caller: Caller, update: str, argument: Input, *, question: str | None
 ) -> AnswerResponse:
-    run = replacements.handle(services.client, found.workflow_id, found.run_id)
+    run = handle_of(services, found)
     timeout = timedelta(seconds=services.settings.answer_seconds)
+    update_id = shown_question.update_id(question, secrets.token_hex(8)) if question else None
     try:
         async with temporal_errors():
-            await replacements.answer(run, update, argument, within=timeout)
+            if question and found.is_running:
+                await _must_be_open(run, question)
+            await replacements.answer(run, update, argument, within=timeout, update_id=update_id)
     except replacements.AnswerRejected as error:
         await _record_rejected(services, found, update, argument, str(error))
         raise Problem(409, "not-taken", str(error), replacement=found.run_id) from None
@@ -120,6 +145,15 @@ async def _send(
             f"{error}, but a worker may still accept it; check the replacement before you retry"
         ) from None
     return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name)
+
+
+async def _must_be_open(run: replacements.Handle, question: str) -> None:
+    """Compare the questions here, too, because workers of earlier releases ignore the id of an update."""
+    progress = await replacements.progress(run)
+    if progress is None:
+        raise unavailable("no worker answers for this run, so the answer was not sent")
+    if shown_question.question_id(progress.deadline) != question:
+        raise replacements.AnswerRejected(shown_question.HAS_CHANGED)
 
 
 async def _record_rejected(

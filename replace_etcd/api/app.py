@@ -13,7 +13,6 @@ from replace_etcd import __version__
 from replace_etcd.api import (
     codec_routes,
     etcd_cluster_routes,
-    pages,
     probes,
     recovery_routes,
     replacement_routes,
@@ -22,6 +21,9 @@ from replace_etcd.api import (
 from replace_etcd.api.middleware import ApiMiddleware
 from replace_etcd.api.problems import Problem, ProblemBody
 from replace_etcd.api.services import Services
+from replace_etcd.api.sessions import Sessions
+from replace_etcd.api.site import audit_pages, health, home, login, run_pages
+from replace_etcd.api.site.render import problem_response
 from replace_etcd.models.invalid import requirement
 
 DESCRIPTION = """Starts, shows and answers replacements of failed etcd members, and turns alerts into plans.
@@ -42,6 +44,8 @@ def build(services: Services) -> FastAPI:
         redirect_slashes=False,
     )
     app.state.services = services
+    app.state.sessions = Sessions(services.tokens, services.settings.session_hours)
+    app.state.surveys = health.RecentSurveys()
     for routes in (
         replacement_routes,
         recovery_routes,
@@ -49,13 +53,17 @@ def build(services: Services) -> FastAPI:
         webhook_routes,
         codec_routes,
         probes,
-        pages,
     ):
         app.include_router(routes.router)
-    app.include_router(etcd_cluster_routes.page_router)
-    _handle_errors(app)
+    for pages in (login, home, health, audit_pages, run_pages):
+        app.include_router(pages.router, include_in_schema=False)
+    _handle_errors(app, services)
     app.add_middleware(
-        ApiMiddleware, settings=services.settings, tokens=services.tokens, metrics=services.metrics
+        ApiMiddleware,
+        settings=services.settings,
+        tokens=services.tokens,
+        metrics=services.metrics,
+        sessions=app.state.sessions,
     )
     if services.settings.web_ui_origins:
         app.add_middleware(codec_routes.WebUiAccess, origins=services.settings.web_ui_origins)
@@ -63,22 +71,24 @@ def build(services: Services) -> FastAPI:
     return app
 
 
-def _handle_errors(app: FastAPI) -> None:
+def _handle_errors(app: FastAPI, services: Services) -> None:
     """Send the framework's errors as problems, too; the middleware does so for unexpected exceptions."""
 
     @app.exception_handler(Problem)
-    async def _problem(_request: Request, problem: Problem) -> Response:
-        return problem.response()
+    async def _problem(request: Request, problem: Problem) -> Response:
+        return problem_response(problem, request.scope, services.settings)
 
     @app.exception_handler(HTTPException)
-    async def _http_error(_request: Request, error: HTTPException) -> Response:
+    async def _http_error(request: Request, error: HTTPException) -> Response:
         kinds = {404: "not-found", 405: "method-not-allowed", 400: "bad-request"}
         kind = kinds.get(error.status_code, "http")
-        return Problem(error.status_code, kind, str(error.detail), headers=error.headers).response()
+        return await _problem(
+            request, Problem(error.status_code, kind, str(error.detail), headers=error.headers)
+        )
 
     @app.exception_handler(RequestValidationError)
-    async def _invalid_input(_request: Request, error: RequestValidationError) -> Response:
-        return invalid_input(error).response()
+    async def _invalid_input(request: Request, error: RequestValidationError) -> Response:
+        return await _problem(request, invalid_input(error))
 
 
 def invalid_input(error: RequestValidationError) -> Problem:

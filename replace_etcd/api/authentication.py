@@ -11,28 +11,42 @@ from typing import Annotated
 from fastapi import Depends, Request, Security
 from fastapi.security import HTTPBearer
 from starlette.datastructures import Headers
+from starlette.requests import HTTPConnection
 from starlette.types import Scope
 
 from replace_etcd.api.problems import Problem
+from replace_etcd.api.sessions import COOKIE, Sessions
 from replace_etcd.api.tokens import Role, Token, TokenFile
 
 # These need no token: probes, metrics, the OpenAPI description, and the webhook whose body is signed.
 OPEN_PATHS = frozenset({"/healthz", "/readyz", "/metrics", "/openapi.json", "/v1/webhooks/pagerduty"})
-PAGES = ("/replacements", "/replacements.csv", "/etcd-clusters")
+LOGIN = "/login"
 CODEC = "/v1/codec"
 REALM = 'realm="replace-etcd", charset="UTF-8"'
 
 
 @dataclass(frozen=True)
 class Caller:
-    """The sender of a request, identified by its token."""
+    """The sender of a request, identified by its token; `form_key` is set for a browser that has signed in."""
 
     name: str
     token: Token
+    form_key: str = ""
+
+    def has(self, *roles: Role) -> bool:
+        """Whether the token has one of these roles."""
+        return bool(self.token.roles & set(roles))
 
 
-def authenticate(scope: Scope, tokens: TokenFile) -> Caller | None:
-    """The owner of the token in the request; None if the request has no valid token."""
+def authenticate(scope: Scope, tokens: TokenFile, sessions: Sessions) -> Caller | None:
+    """The owner of the session or the token in the request; None if the request has neither.
+
+    A session counts only for the pages and the codec: the JSON routes have no protection against other sites.
+    """
+    if is_page(scope["path"]) or is_codec(scope["path"]):
+        is_bearer = Headers(scope=scope).get("authorization", "").lower().startswith("bearer ")
+        if not is_bearer and (session := sessions.find(HTTPConnection(scope).cookies.get(COOKIE, ""))):
+            return Caller(session.token.name, session.token, session.form_key)
     secret = _secret(Headers(scope=scope), scope)
     token = tokens.find(secret) if secret else None
     return Caller(token.name, token) if token else None
@@ -47,7 +61,7 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
     scheme, _, value = headers.get("authorization", "").partition(" ")
     if scheme.lower() == "bearer":
         return value.strip()
-    opens = (scope["method"] == "GET" and _is_page(scope["path"])) or is_codec(scope["path"])
+    opens = (scope["method"] == "GET" and is_page(scope["path"])) or is_codec(scope["path"])
     if scheme.lower() == "basic" and opens:
         try:
             return base64.b64decode(value.strip(), validate=True).decode().partition(":")[2]
@@ -58,7 +72,7 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
 
 def unauthenticated(path: str) -> Problem:
     """A 401 that says how to authenticate for this path."""
-    if _is_page(path):
+    if is_page(path):
         detail, scheme = "use a token with the role read as the password", "Basic"
     else:
         detail, scheme = "send Authorization: Bearer TOKEN; `replace-etcd api token` creates one", "Bearer"
@@ -70,18 +84,23 @@ def is_codec(path: str) -> bool:
     return path.startswith(f"{CODEC}/")
 
 
-def _is_page(path: str) -> bool:
-    return any(path == page or path.startswith(f"{page}/") for page in PAGES)
+def is_page(path: str) -> bool:
+    """Whether the path belongs to the pages for a browser."""
+    return path not in OPEN_PATHS and not f"{path}/".startswith("/v1/")
+
+
+def require(caller: Caller | None, *roles: Role) -> Caller:
+    """The caller, if its token has one of these roles; otherwise 403."""
+    if caller is None or not caller.has(*roles):
+        raise Problem(403, "role-missing", f"this needs a token with the role {' or '.join(roles)}")
+    return caller
 
 
 def permitted(*roles: Role) -> Callable[[Request], Caller]:
     """A dependency that requires a token with one of these roles."""
 
     def check(request: Request) -> Caller:
-        caller: Caller | None = request.state.caller
-        if caller is None or not caller.token.roles & set(roles):
-            raise Problem(403, "role-missing", f"this needs a token with the role {' or '.join(roles)}")
-        return caller
+        return require(request.state.caller, *roles)
 
     return check
 
@@ -89,9 +108,11 @@ def permitted(*roles: Role) -> Callable[[Request], Caller]:
 # Only for the OpenAPI description: the middleware authenticates before a route is chosen.
 BEARER = HTTPBearer(auto_error=False, description="created by `replace-etcd api token`", scheme_name="token")
 BEARER_TOKEN = [Security(BEARER)]
+APPROVERS = (Role.APPROVE,)
+OPERATORS = (Role.START, Role.APPROVE)
 Reader = Annotated[Caller, Depends(permitted(Role.READ))]
 Starter = Annotated[Caller, Depends(permitted(Role.START))]
-Approver = Annotated[Caller, Depends(permitted(Role.APPROVE))]
-Operator = Annotated[Caller, Depends(permitted(Role.START, Role.APPROVE))]
+Approver = Annotated[Caller, Depends(permitted(*APPROVERS))]
+Operator = Annotated[Caller, Depends(permitted(*OPERATORS))]
 Decrypter = Annotated[Caller, Depends(permitted(Role.DECRYPT))]
 Alerter = Annotated[Caller, Depends(permitted(Role.ALERT, Role.START))]

@@ -5,13 +5,11 @@ from __future__ import annotations
 from typing import Annotated
 
 from fastapi import APIRouter, Query
-from fastapi.responses import HTMLResponse
 from pydantic import Field
 
 from replace_etcd.api.authentication import BEARER_TOKEN, Reader
 from replace_etcd.api.problems import documented, unavailable
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
-from replace_etcd.audit import page
 from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Survey, SurveyRequest
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
@@ -24,7 +22,6 @@ router = APIRouter(
     dependencies=BEARER_TOKEN,
     responses=documented(401, 403, 422, 429, 503),
 )
-page_router = APIRouter(include_in_schema=False, default_response_class=HTMLResponse)
 
 
 class SurveyQuery(SurveyRequest):
@@ -41,17 +38,6 @@ async def listing(
 ) -> Survey:
     """The worker reads the health from Kubernetes for each request; hundreds of etcd clusters take some seconds."""
     return await survey(services.of(query.admin_cluster), query)
-
-
-@page_router.get("/etcd-clusters")
-async def survey_page(
-    services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
-) -> str:
-    """The survey as an HTML page; it shows the first admin cluster if none is requested and there is no default."""
-    chosen = services.of(
-        query.admin_cluster or services.admin_cluster or next(iter(services.task_queues), None)
-    )
-    return page.survey_page(await survey(chosen, query), chosen.admin_cluster, services.task_queues)
 
 
 async def survey(services: Services, query: SurveyQuery) -> Survey:

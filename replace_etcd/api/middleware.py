@@ -15,12 +15,22 @@ from http import HTTPStatus
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from replace_etcd.api.authentication import OPEN_PATHS, Caller, authenticate, is_codec, unauthenticated
+from replace_etcd.api.authentication import (
+    LOGIN,
+    OPEN_PATHS,
+    Caller,
+    authenticate,
+    is_codec,
+    is_page,
+    unauthenticated,
+)
 from replace_etcd.api.metrics import Metrics
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.rate_limits import RateLimits
 from replace_etcd.api.services import Services
+from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.settings import ApiSettings
+from replace_etcd.api.site.render import problem_response
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.temporal.encryption import CannotDecrypt
 
@@ -45,11 +55,19 @@ SECURITY_HEADERS = {
 class ApiMiddleware:
     """Passes on only requests that are within the limits, and turns every error into a `Problem`."""
 
-    def __init__(self, app: ASGIApp, settings: ApiSettings, tokens: TokenFile, metrics: Metrics) -> None:
+    def __init__(
+        self,
+        app: ASGIApp,
+        settings: ApiSettings,
+        tokens: TokenFile,
+        metrics: Metrics,
+        sessions: Sessions | None = None,
+    ) -> None:
         self._app = app
         self._settings = settings
         self._tokens = tokens
         self._metrics = metrics
+        self._sessions = sessions or Sessions(tokens, settings.session_hours)
         self._token_limits = RateLimits(settings.token_rate_per_minute)
         self._address_limits = RateLimits(settings.address_rate_per_minute)
 
@@ -58,7 +76,7 @@ class ApiMiddleware:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        response = _Response(send, tls=self._settings.tls_certificate is not None)
+        response = _Response(send, self._settings)
         started = time.monotonic()
         try:
             async with asyncio.timeout(self._settings.request_seconds):
@@ -95,7 +113,7 @@ class ApiMiddleware:
 
     def _admit(self, scope: Scope) -> None:
         """Authenticate the request and apply the rate limit: per token, or per address if there is no valid token."""
-        caller = authenticate(scope, self._tokens)
+        caller = authenticate(scope, self._tokens, self._sessions)
         scope.setdefault("state", {})["caller"] = caller
         seconds = self._seconds_to_wait(caller, scope)
         if seconds and scope["path"] != ALIVE:
@@ -105,7 +123,7 @@ class ApiMiddleware:
                 f"too many requests; try again in {seconds} s",
                 headers={"Retry-After": str(seconds)},
             )
-        if caller is None and scope["path"] not in OPEN_PATHS:
+        if caller is None and scope["path"] not in (*OPEN_PATHS, LOGIN):
             raise unauthenticated(scope["path"])
 
     def _seconds_to_wait(self, caller: Caller | None, scope: Scope) -> int:
@@ -134,7 +152,7 @@ class ApiMiddleware:
             raise Problem(
                 408, "slow-body", "the body did not arrive in time", headers={"Connection": "close"}
             ) from None
-        if body and not _is_json(headers):
+        if body and not (_is_json(headers) or is_page(scope["path"])):
             raise Problem(415, "not-json", "send JSON with Content-Type: application/json")
         return body
 
@@ -154,7 +172,7 @@ class ConnectionLimit:
             await self._app(scope, receive, send)
             return
         self._services.metrics.turned_away.labels("too-many-connections").inc()
-        response = _Response(send, tls=self._services.settings.tls_certificate is not None)
+        response = _Response(send, self._services.settings)
         problem = unavailable(
             "too many connections are open; to allow more, raise REPLACE_ETCD_API_MAX_CONNECTIONS"
         )
@@ -215,10 +233,11 @@ class _BufferedBody:
 class _Response:
     """The ASGI `send` that adds the security headers and remembers the status."""
 
-    def __init__(self, send: Send, *, tls: bool) -> None:
+    def __init__(self, send: Send, settings: ApiSettings) -> None:
         self._send = send
+        self._settings = settings
         self._headers = dict(SECURITY_HEADERS)
-        if tls:
+        if settings.tls_certificate is not None:
             self._headers["Strict-Transport-Security"] = "max-age=31536000"
         self.status = int(HTTPStatus.INTERNAL_SERVER_ERROR)
         self._started = False
@@ -234,7 +253,7 @@ class _Response:
     async def send_problem(self, problem: Problem, scope: Scope, receive: Receive) -> None:
         """Send the problem, unless a response has already started; closing the connection then reports the error."""
         if not self._started:
-            await problem.response()(scope, receive, self)
+            await problem_response(problem, scope, self._settings)(scope, receive, self)
 
 
 def _route(scope: Scope) -> str:

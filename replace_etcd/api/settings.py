@@ -5,6 +5,7 @@ import re
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any, Self
+from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
@@ -55,7 +56,12 @@ class ApiSettings(BaseSettings):
         description="names of the admin clusters that this API serves besides REPLACE_ETCD_ADMIN_CLUSTER, separated"
         " by commas",
     )
-    public_url: str = Field(default="", description="URL that clients use, for an absolute Location header")
+    public_url: str = Field(
+        default="", description="URL that clients use, for an absolute Location header and the pages' links"
+    )
+    session_hours: float = Field(
+        default=12.0, ge=0.01, le=8760, description="how long a browser stays signed in"
+    )
 
     max_body_bytes: int = Field(default=262_144, ge=1024, description="PagerDuty sends up to 256 KiB")
     max_alerts_bytes: int = Field(
@@ -144,6 +150,11 @@ class ApiSettings(BaseSettings):
     def port(self) -> int:
         """The port to listen on; 0 is any free port."""
         return int(self.listen.rpartition(":")[2])
+
+    @property
+    def root(self) -> str:
+        """The path below which a proxy publishes the API, such as /etcd; usually empty."""
+        return urlsplit(self.public_url).path.rstrip("/") if "//" in self.public_url else ""
 
     @property
     def is_local(self) -> bool:

@@ -124,6 +124,11 @@ class TokenFile:
                 found = token
         return found
 
+    def named(self, name: str) -> list[Token]:
+        """The entries with this name; there are two while a token is rotated."""
+        self._reload()
+        return [token for token in self._tokens if token.name == name]
+
     def _reload(self) -> None:
         stamp = file_stamp(self._path)
         if stamp == self._stamp:

@@ -1,25 +1,24 @@
-"""Renders self-contained HTML pages: one replacement, the list, a year, and the health of every etcd cluster."""
+"""Renders the audit of one run as a self-contained HTML page. The API's pages share its style and its filters."""
 
 import json
-from calendar import month_abbr
-from collections.abc import Callable, Collection
+import re
+from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import date, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import cache
 from typing import Any
 
-from jinja2 import Environment, PackageLoader, StrictUndefined, Template
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from markupsafe import Markup
 
 from replace_etcd import __version__
 from replace_etcd.audit.timeline import lasted, timeline_of
-from replace_etcd.audit.views import Filters, Page, ReplacementDetails
-from replace_etcd.audit.year import Year, state_of
+from replace_etcd.audit.views import ReplacementDetails, ReplacementView
+from replace_etcd.audit.year import state_of
+from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.plan import Member
-from replace_etcd.models.result import Outcome
-from replace_etcd.models.survey import Replacement, Survey
 
-MONTHS = tuple(month_abbr)[1:]
 PEOPLE = (EventKind.ALERT, EventKind.ASKED, *ANSWERS, EventKind.REJECTED, EventKind.INTERRUPTED)
 
 
@@ -36,46 +35,22 @@ class MemberRow:
 
 def replacement_page(details: ReplacementDetails) -> str:
     """One replacement as a self-contained HTML page."""
+    return environment().get_template("replacement.html").render(contents_of(details))
+
+
+def contents_of(details: ReplacementDetails) -> dict[str, Any]:
+    """The variables of `replacement.html`. A run that waits for a person is shown up to the present."""
     view = details.replacement
-    end = view.finished_at or details.events[-1].at
-    return _template("replacement.html").render(
-        details=details,
-        view=view,
-        timeline=timeline_of(details),
-        members=member_rows(details.members_before, details.members_after),
-        questions=[event for event in details.events if event.kind in PEOPLE],
-        took=lasted((end - view.started_at).total_seconds()),
-        version=__version__,
-    )
-
-
-def list_page(
-    page: Page,
-    next_link: str | None = None,
-    filters: Filters | None = None,
-    admin_clusters: Collection[str] = (),
-) -> str:
-    """A list of replacements as a self-contained HTML page; each links to `/replacements/RUN_ID`."""
-    return _template("list.html").render(
-        page=page,
-        next_link=next_link,
-        filters=filters or Filters(),
-        admin_clusters=admin_clusters,
-        outcomes=[outcome.value for outcome in Outcome],
-        version=__version__,
-    )
-
-
-def year_page(year: Year) -> str:
-    """A year as a calendar; each day links to its replacements."""
-    return _template("year.html").render(year=year, months=MONTHS, version=__version__)
-
-
-def survey_page(survey: Survey, admin_cluster: str = "", admin_clusters: Collection[str] = ()) -> str:
-    """The health of every etcd of an admin cluster as a self-contained HTML page, with links to the others."""
-    return _template("etcd_clusters.html").render(
-        survey=survey, admin_cluster=admin_cluster, admin_clusters=admin_clusters, version=__version__
-    )
+    now = datetime.now(UTC) if view.waiting_for else None
+    end = view.finished_at or now or details.events[-1].at
+    return {
+        "details": details,
+        "view": view,
+        "timeline": timeline_of(details, now),
+        "members": member_rows(details.members_before, details.members_after),
+        "questions": [event for event in details.events if event.kind in PEOPLE],
+        "took": lasted((end - view.started_at).total_seconds()),
+    }
 
 
 def member_rows(before: list[Member], after: list[Member]) -> list[MemberRow]:
@@ -114,9 +89,16 @@ def _name(member: Member) -> str:
     return member.name or (member.peer_urls[0].partition("://")[2].partition(".")[0].partition(":")[0])
 
 
-def _answer_css(replacement: Replacement) -> str:
-    return {Replacement.NOT_NEEDED: "good", Replacement.POSSIBLE: "open", Replacement.RESTORE: "bad"}.get(
-        replacement, "mild"
+def _state(view: ReplacementView) -> str:
+    """The outcome, or what the run waits for."""
+    return (view.outcome_in_words or view.waiting_for or "no end recorded").replace("_", " ")
+
+
+def _prose(text: str) -> Markup:
+    """Escape a message, and show as code what the message has in backticks."""
+    parts = re.split("`([^`]+)`", printable(text))
+    return Markup().join(
+        Markup("<code>{}</code>").format(part) if number % 2 else part for number, part in enumerate(parts)
     )
 
 
@@ -134,27 +116,30 @@ def _text(event: AuditEvent) -> str:
 
 
 @cache
-def _environment() -> Environment:
-    environment = Environment(
+def environment() -> Environment:
+    """The templates with their filters; the API's pages add their own."""
+    templates = Environment(
         loader=PackageLoader("replace_etcd.audit"),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    filters: dict[str, Callable[[Any], str]] = {
+    filters: dict[str, Callable[[Any], object]] = {
         "moment": lambda moment: f"{moment:%Y-%m-%d %H:%M:%S}" if moment else "—",
         "pretty": lambda value: json.dumps(value, indent=2, ensure_ascii=False),
-        "lasted": lambda delta: lasted(delta.total_seconds()),
-        "answer_css": _answer_css,
+        "lasted": lambda delta: lasted(max(0, delta.total_seconds())),  # clocks of machines differ
         "seconds": lasted,
         "tomorrow": lambda day: (date.fromisoformat(day) + timedelta(days=1)).isoformat(),
         "css": state_of,
+        "state": _state,
         "text": _text,
+        "lines": lines_of,
+        "printable": printable,
+        "prose": _prose,
+        "way_out": way_out_of,
     }
-    environment.filters |= filters
-    return environment
-
-
-def _template(name: str) -> Template:
-    return _environment().get_template(name)
+    templates.filters |= filters
+    templates.tests["command"] = is_command
+    templates.globals |= {"version": __version__, "frame": "base.html"}
+    return templates

@@ -119,12 +119,13 @@ class _Scale:
         return found + middles
 
 
-def timeline_of(details: ReplacementDetails) -> Timeline | None:
-    """Lay out the timeline of a replacement; None if it has no steps."""
+def timeline_of(details: ReplacementDetails, now: datetime | None = None) -> Timeline | None:
+    """Lay out the timeline of a replacement, up to `now` or else its last event; None if it has no steps."""
     if not details.steps:
         return None
     begin = min(details.replacement.started_at, details.steps[0].started_at)
     end = max([step.finished_at for step in details.steps] + [event.at for event in details.events])
+    end = max(end, now or end)
     scale = _Scale(begin, end, [(step.started_at, step.finished_at) for step in details.steps])
     bands = [_band(window, scale, number) for number, window in enumerate(windows(details, end))]
     first = TOP + ROW * len(bands) + (8 if bands else 0)

@@ -11,7 +11,7 @@ from tests.support.api import Api
 
 ROOT = Path(__file__).parents[2]
 GUIDE = (ROOT / "docs" / "api.md").read_text()
-SOURCES = "\n".join(path.read_text() for path in (ROOT / "replace_etcd" / "api").glob("*.py"))
+SOURCES = "\n".join(path.read_text() for path in (ROOT / "replace_etcd" / "api").rglob("*.py"))
 
 
 def test_every_setting_role_and_problem_is_in_the_guide() -> None:

@@ -80,7 +80,7 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     assert page.status_code == 200, page.text
     assert "2 of 3 etcd listed; replacement: 1 no quorum, 1 possible" in page.text
     assert "<div>kube-etcd-1 on dead: its node is not Ready</div>" in page.text
-    assert "healthy</td><td>kube-etcd" not in page.text
+    assert "healthy/kube-etcd" not in page.text
 
 
 async def test_api_reports_that_no_worker_is_running(apis: Apis) -> None:

@@ -9,9 +9,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.audit.history_import import InvalidHistory, events_of
-from replace_etcd.audit.page import list_page, member_rows, replacement_page
+from replace_etcd.audit.page import member_rows, replacement_page
 from replace_etcd.audit.timeline import LEFT, lasted, timeline_of, windows
-from replace_etcd.audit.views import Page, ReplacementDetails, details_of
+from replace_etcd.audit.views import ReplacementDetails, details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Outcome
@@ -49,9 +49,9 @@ def test_user_input_is_escaped() -> None:
         run.event(EventKind.FINISHED, Outcome.ROLLED_BACK, reason=EVIL),
     ]
     details = details_of(events)
-    for page in (replacement_page(details), list_page(Page(items=[details.replacement]))):
-        assert "<script" not in page
-        assert "&lt;script&gt;" in page
+    page = replacement_page(details)
+    assert "<script" not in page
+    assert "&lt;script&gt;" in page
 
 
 @pytest.mark.parametrize("name", exported_histories())
@@ -163,3 +163,13 @@ def test_page_says_that_no_end_is_recorded() -> None:
     run = Run(began=datetime(2026, 1, 1, tzinfo=UTC))
     page = replacement_page(details_of([run.event(EventKind.STARTED, request={}), run.step("preflight")]))
     assert "no end recorded" in page
+
+
+def test_page_of_a_waiting_run_counts_the_wait_up_to_now() -> None:
+    run = Run(began=datetime.now(UTC) - timedelta(hours=5))
+    events = [run.event(EventKind.STARTED, request={}), run.step("preflight")]
+    page = replacement_page(
+        details_of([*events, run.event(EventKind.ASKED, waiting_for="waiting_for_approval")])
+    )
+    assert re.search(r"waits for a person: 5\.\d h so far", page)
+    assert ("waiting for approval" in page, "no end recorded" in page) == (True, False)

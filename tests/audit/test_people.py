@@ -10,11 +10,10 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.audit_log import AuditActivities
-from replace_etcd.audit.page import list_page, year_page
 from replace_etcd.audit.spreadsheet import as_text, write_csv
 from replace_etcd.audit.store import AuditStore
-from replace_etcd.audit.views import Filters, Page, view_of
-from replace_etcd.audit.year import sum_up, year_of
+from replace_etcd.audit.views import Filters, view_of
+from replace_etcd.audit.year import year_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
@@ -107,13 +106,3 @@ def test_year_has_days_outcomes_and_repeated_replacements(store: AuditStore) -> 
     assert [asdict(one) for one in year.repeated] == [
         {"user_cluster": "user-cluster-1", "replica": "kube-etcd-1", "count": 2, "admin_cluster": ""}
     ]
-    page = year_page(year)
-    assert 'href="/replacements?since=2025-12-31&amp;until=2026-01-01"' in page
-    assert "kube-etcd-1 of user-cluster-1: 2 times" in page
-    assert "0 in total" in year_page(sum_up(2024, []))
-
-
-def test_the_filters_stay_in_the_form() -> None:
-    page = list_page(Page(items=[]), None, Filters(person="<ann>", outcome=Outcome.REPLACED))
-    assert 'value="&lt;ann&gt;"' in page
-    assert '<option value="replaced" selected>' in page

@@ -95,7 +95,11 @@ def _docker_compose() -> bool:
 
 NEEDS = {
     "chromium": Need(
-        lambda: shutil.which("chromium") is not None, "no Chromium for the Web UI: apt install chromium"
+        lambda: shutil.which("chromium") is not None, "no Chromium for the pages: apt install chromium"
+    ),
+    "alertmanager": Need(
+        lambda: shutil.which("prometheus-alertmanager") is not None,
+        "no Alertmanager: apt install prometheus-alertmanager",
     ),
     "kubernetes": Need(_real_control_plane, _no_control_plane()),
     "kubectl": Need(_kubectl, "no real control plane with kubectl: make programs"),

@@ -11,6 +11,7 @@ from replace_etcd.api import tokens
 from tests.support.api_process import serving
 from tests.support.encryption import encrypting, line
 from tests.support.terminal import client, user_cluster
+from tests.ui.browser import follow
 from tests.ui.web_ui import web_ui
 
 __all__ = ["client", "user_cluster"]
@@ -18,7 +19,7 @@ __all__ = ["client", "user_cluster"]
 
 @pytest.mark.needs("time", "chromium")
 async def test_web_ui_decrypts_for_a_signed_in_browser(server, client, user_cluster, tmp_path):
-    """As docs/api.md says: a page of the API is opened first, and the browser keeps the password."""
+    """As docs/api.md says: the browser signs in to the API first."""
     (tmp_path / "keys").write_text(line("one"))
     secret, token = tokens.new_token("operator", ["read", "decrypt"])
     tokens.add(tmp_path / "tokens", token)
@@ -48,7 +49,7 @@ async def test_web_ui_decrypts_for_a_signed_in_browser(server, client, user_clus
         async with ui.page.expect_response("**/v1/codec/decode*") as refused:
             await ui.page.goto(page, wait_until="domcontentloaded")
         assert (await refused.value).status == 401
-        await ui.page.goto(process.url.replace("//", f"//ann:{secret}@") + "/replacements")
+        await follow(ui.page, f"{process.url}/replacements", secret)
         async with ui.page.expect_response("**/v1/codec/decode*") as answered:
             await ui.page.goto(page, wait_until="domcontentloaded")
         assert (await answered.value).status == 200

@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
+from calendar import month_abbr
 from datetime import UTC, datetime
 from typing import Annotated, Any, Literal
 from urllib.parse import urlencode
 
-from fastapi import APIRouter, Query
-from fastapi.responses import HTMLResponse, Response
+from fastapi import APIRouter, Query, Request
+from fastapi.responses import Response
 from pydantic import ConfigDict, Field, model_validator
 
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Reader
 from replace_etcd.api.replacement_routes import Id, ListQuery
 from replace_etcd.api.services import InjectedServices
-from replace_etcd.audit import page
+from replace_etcd.api.site.render import page
+from replace_etcd.audit.page import contents_of
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK
 from replace_etcd.audit.views import Filters
+from replace_etcd.models.result import Outcome
 
 PAGE_SIZE = 50
-router = APIRouter(prefix="/replacements", include_in_schema=False, default_response_class=HTMLResponse)
+router = APIRouter(prefix="/replacements")
 
 
 class PageQuery(ListQuery):
@@ -41,16 +44,27 @@ class PageQuery(ListQuery):
 
 
 @router.get("")
-async def list_page(services: InjectedServices, _caller: Reader, query: Annotated[PageQuery, Query()]) -> str:
+async def list_page(
+    request: Request, services: InjectedServices, _caller: Reader, query: Annotated[PageQuery, Query()]
+) -> Response:
     """One page of the list, with a link to the next page; or, with `year`, the calendar of that year."""
     filters = query.filters
     if query.year is not None:
         number = datetime.now(UTC).year if query.year == "now" else query.year
-        return page.year_page(await lookup.find_year(services, number, filters))
+        year = await lookup.find_year(services, number, filters)
+        return page(request, "year.html", year=year, months=month_abbr[1:])
     found = await lookup.list_page(services, filters, PAGE_SIZE, query.cursor)
-    parameters = filters.model_dump(mode="json", exclude_defaults=True) | {"cursor": found.next_cursor}
-    next_link = f"/replacements?{urlencode(parameters)}" if found.next_cursor else None
-    return page.list_page(found, next_link, filters, services.task_queues)
+    chosen = filters.model_dump(mode="json", exclude_defaults=True)
+    return page(
+        request,
+        "list.html",
+        runs=found.items,
+        next_query=urlencode(chosen | {"cursor": found.next_cursor}) if found.next_cursor else None,
+        filters=filters,
+        is_filtered=bool(chosen),
+        admin_clusters=services.task_queues,
+        outcomes=[outcome.value for outcome in Outcome],
+    )
 
 
 @router.get(".csv")
@@ -66,7 +80,7 @@ async def table(
     )
 
 
-@router.get("/{id}")
-async def replacement_page(services: InjectedServices, _caller: Reader, id: Id) -> str:
-    """The HTML page of one replacement."""
-    return page.replacement_page(await lookup.find_details(services, id))
+@router.get("/{id}/audit")
+async def audit_page(request: Request, services: InjectedServices, _caller: Reader, id: Id) -> Response:
+    """Everything that the audit has of one run: the page that `audit show --html` exports."""
+    return page(request, "replacement.html", **contents_of(await lookup.find_details(services, id)))

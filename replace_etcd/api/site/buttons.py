@@ -1,0 +1,106 @@
+"""The answers that a run's page offers, and how each is sent: through the code of the JSON routes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from replace_etcd.api import answer_routes
+from replace_etcd.api.answer_routes import ApprovalBody, NodeDownBody, ReasonBody, ResolveBody
+from replace_etcd.api.authentication import APPROVERS, OPERATORS, Caller, require
+from replace_etcd.api.problems import Problem
+from replace_etcd.api.services import Services
+from replace_etcd.api.site.forms import validated
+from replace_etcd.api.site.shown_run import ShownRun
+from replace_etcd.api.tokens import Role
+from replace_etcd.models import recovery
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.request import Choice
+from replace_etcd.temporal import replacements
+from replace_etcd.temporal.answer_commands import answers_of, command
+
+
+@dataclass(frozen=True)
+class Kind:
+    """One kind of answer. If it has a `fold`, its button is behind those words, so that no stray touch sends it."""
+
+    label: str
+    roles: tuple[Role, ...]
+    fold: str = ""
+
+
+KINDS = {
+    "approve": Kind("Approve", APPROVERS),
+    "decline": Kind("Decline", APPROVERS),
+    "resolve retry": Kind("Retry", OPERATORS),
+    "confirm_node_down": Kind("Confirm: the machine is off", APPROVERS, fold="The machine is off"),
+    "resolve abandon": Kind("Abandon", OPERATORS, fold="Abandon the run"),
+    "abort": Kind("Abort", OPERATORS, fold="Abort the run"),
+}
+
+
+@dataclass(frozen=True)
+class Button:
+    """An answer that the run accepts now; `obstacle` says why this person cannot give it."""
+
+    choice: str
+    kind: Kind
+    meaning: str
+    command: str
+    obstacle: str
+
+
+def buttons_of(run: ShownRun, caller: Caller) -> list[Button]:
+    """The choices of the open question, and `abort` where it stops the run."""
+    progress = run.progress
+    choices = set(progress.choices)
+    is_past_stopping = run.is_irreversible or progress.phase in (Phase.HELD, Phase.ROLLING_BACK, Phase.DONE)
+    if run.is_live and not (run.is_of_many or progress.outcome or is_past_stopping):
+        choices.add("abort")
+    named = (
+        run.found.workflow_id,
+        recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW,
+    )
+    return [
+        Button(
+            choice,
+            kind,
+            answers_of(*named)[choice].meaning,
+            command(choice, *named),
+            _obstacle(run, caller, choice),
+        )
+        for choice, kind in KINDS.items()
+        if choice in choices
+    ]
+
+
+def _obstacle(run: ShownRun, caller: Caller, choice: str) -> str:
+    if choice == "approve" and answer_routes.requested_by(run.found) == caller.name:
+        return "You requested this run, so somebody else has to approve it."
+    return missing_role(caller, *KINDS[choice].roles)
+
+
+def missing_role(caller: Caller, *roles: Role) -> str:
+    """The sentence for a person who has none of these roles; otherwise empty."""
+    return "" if caller.has(*roles) else f"Your token lacks the role {' or '.join(roles)}."
+
+
+async def press(services: Services, run_id: str, caller: Caller, form: Mapping[str, str]) -> None:
+    """Send the answer of a form to the question that the form has shown."""
+    choice, question, comment = form.get("choice", ""), form.get("question", ""), form.get("comment", "")
+    if choice not in KINDS or not question:
+        raise Problem(422, "invalid-input", "the form names no answer or no question")
+    require(caller, *KINDS[choice].roles)
+    update, _, decision = choice.partition(" ")
+    if update in ("approve", "decline"):
+        verdict = validated(ApprovalBody, comment=comment, confirm=form.get("confirm"))
+        await answer_routes.decide(
+            services, run_id, caller, update=update, verdict=verdict, question=question
+        )
+        return
+    body = validated(ReasonBody, reason=comment)
+    if update == "resolve":
+        body = ResolveBody(choice=Choice(decision), reason=comment)
+    elif update == "confirm_node_down":
+        body = NodeDownBody(reason=comment, out_of_service="out_of_service" in form)
+    await answer_routes.answer(services, run_id, caller, update, body, question=question)

@@ -1,0 +1,63 @@
+"""Reads a form, and refuses it unless one of the site's own pages has sent it."""
+
+from __future__ import annotations
+
+import hmac
+from typing import Annotated, TypeVar
+from urllib.parse import parse_qsl, urlsplit
+
+from fastapi import Depends, Request
+from pydantic import ValidationError
+
+from replace_etcd.api.authentication import Reader
+from replace_etcd.api.problems import Problem
+from replace_etcd.api.services import InjectedServices
+from replace_etcd.models import Input
+from replace_etcd.models.invalid import problems
+
+MAX_FIELDS = 20
+InputT = TypeVar("InputT", bound=Input)
+
+
+async def _form(request: Request, services: InjectedServices) -> dict[str, str]:
+    if not _is_same_origin(request, services.settings.public_url):
+        raise Problem(403, "other-site", "nothing was done, because the form came from another site")
+    try:
+        return dict(parse_qsl((await request.body()).decode(), max_num_fields=MAX_FIELDS, errors="strict"))
+    except ValueError:
+        raise Problem(400, "bad-request", "the body is not a form of these pages") from None
+
+
+def _is_same_origin(request: Request, public_url: str) -> bool:
+    """Browsers send `Sec-Fetch-Site` only over HTTPS and to the loopback, and otherwise `Origin`."""
+    if site := request.headers.get("sec-fetch-site"):
+        return site == "same-origin"
+    origin = request.headers.get("origin")
+    ours = {request.headers.get("host"), urlsplit(public_url).netloc} - {""}
+    return origin is None or origin.partition("://")[2] in ours
+
+
+Form = Annotated[dict[str, str], Depends(_form)]
+"""The fields of a form that needs no session."""
+
+
+async def _session_form(form: Form, caller: Reader) -> dict[str, str]:
+    if not (caller.form_key and hmac.compare_digest(form.get("key", "").encode(), caller.form_key.encode())):
+        raise Problem(
+            403,
+            "other-site",
+            "nothing was done, because the form is not of this session; open the page again",
+        )
+    return form
+
+
+SessionForm = Annotated[dict[str, str], Depends(_session_form)]
+"""The fields of a form that was shown in the sender's session."""
+
+
+def validated(kind: type[InputT], **fields: object) -> InputT:
+    """The model with these fields of a form; 422 if one is invalid."""
+    try:
+        return kind.model_validate(fields)
+    except ValidationError as error:
+        raise Problem(422, "invalid-input", "; ".join(problems(error, kind))) from None

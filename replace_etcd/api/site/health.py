@@ -1,0 +1,104 @@
+"""`/etcd-clusters`: the health of every etcd as a page; and the recent surveys that the first page shows."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from dataclasses import dataclass
+from typing import Annotated
+
+from fastapi import APIRouter, Query, Request, Response
+
+from replace_etcd.api import idempotent_start
+from replace_etcd.api.authentication import Reader, Starter
+from replace_etcd.api.etcd_cluster_routes import SurveyQuery, survey
+from replace_etcd.api.problems import Problem
+from replace_etcd.api.services import InjectedServices, Services
+from replace_etcd.api.site.forms import SessionForm, validated
+from replace_etcd.api.site.render import page, redirect
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.survey import Survey
+from replace_etcd.temporal import worker_queries
+
+REUSE_SECONDS = 60.0
+REUSE_ERROR_SECONDS = 5.0
+OUTDATED_SECONDS = 300.0
+WAIT_SECONDS = 2.0
+router = APIRouter()
+
+
+@router.get("/etcd-clusters")
+async def survey_page(
+    request: Request, services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
+) -> Response:
+    """A new survey; of the first admin cluster if none is requested and there is no default."""
+    chosen = services.of(
+        query.admin_cluster or services.admin_cluster or next(iter(services.task_queues), None)
+    )
+    return page(
+        request,
+        "etcd_clusters.html",
+        survey=await survey(chosen, query),
+        admin_cluster=chosen.admin_cluster,
+        admin_clusters=services.task_queues,
+    )
+
+
+@router.post("/etcd-clusters/plan")
+async def make_plan(
+    request: Request, services: InjectedServices, caller: Starter, form: SessionForm
+) -> Response:
+    """Make a plan for an etcd that no alert has reported, and lead to the plan's page."""
+    named = {name: form.get(name) for name in ("user_cluster", "stateful_set")}
+    fields = named | {"dry_run": True, "new_volume": services.settings.alert_new_volume}
+    plan = validated(ReplacementRequest, **fields)
+    started = await idempotent_start.start(services.of(form.get("admin_cluster")), plan, caller, None)
+    return redirect(request, f"/replacements/{started.run_id}")
+
+
+@dataclass(frozen=True)
+class Health:
+    """The etcds of one admin cluster that are not healthy, or why that is unknown; neither while the survey runs."""
+
+    admin_cluster: str
+    survey: Survey | None = None
+    problem: str = ""
+
+
+class RecentSurveys:
+    """Keeps the last survey of each admin cluster.
+
+    A survey may take a minute, and reads every etcd. So the first page neither waits for it, nor starts one each time
+    that it refreshes.
+    """
+
+    def __init__(self) -> None:
+        self._running: dict[str, asyncio.Task[None]] = {}
+        self._ended: dict[str, tuple[float, Health]] = {}
+
+    async def of(self, services: Services) -> Health:
+        """The health of one admin cluster, as far as it is known within `WAIT_SECONDS`."""
+        name = services.admin_cluster
+        age, known = self._last(name)
+        if age > (REUSE_SECONDS if known.survey else REUSE_ERROR_SECONDS):
+            if name not in self._running or self._running[name].done():
+                self._running[name] = asyncio.create_task(self._survey(services))
+            for ended in (await asyncio.wait([self._running[name]], timeout=WAIT_SECONDS))[0]:
+                ended.result()
+            age, known = self._last(name)
+        return known if age < OUTDATED_SECONDS else Health(name)
+
+    def _last(self, name: str) -> tuple[float, Health]:
+        at, known = self._ended.get(name, (float("-inf"), Health(name)))
+        return time.monotonic() - at, known
+
+    async def _survey(self, services: Services) -> None:
+        name = services.admin_cluster
+        try:
+            async with asyncio.timeout(2 * worker_queries.TIMEOUT.total_seconds()):
+                found = Health(name, await survey(services, SurveyQuery(failed=True)))
+        except Problem as problem:
+            found = Health(name, problem=problem.detail)
+        except TimeoutError:
+            found = Health(name, problem="Temporal does not answer")
+        self._ended[name] = (time.monotonic(), found)

@@ -1,0 +1,189 @@
+"""`/`: what needs a person now, then the etcds that are not healthy, then the recent runs.
+
+Temporal, a worker and the audit each supply one part, so that an outage of one of them hides only that part.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from fastapi import APIRouter, Request, Response
+from temporalio.client import WorkflowExecution
+
+from replace_etcd.api import incidents
+from replace_etcd.api.authentication import Reader
+from replace_etcd.api.problems import Problem
+from replace_etcd.api.services import InjectedServices, Services, temporal_errors
+from replace_etcd.api.site import render
+from replace_etcd.api.site.shown_run import QUESTIONS, title_of
+from replace_etcd.audit.store import AuditStore, AuditUnavailable
+from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
+from replace_etcd.audit.year import BAD
+from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovered import needs_no_replacement
+from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.temporal import replacements, search_attributes
+
+MOST_RUNNING = 1000
+MOST_QUERIES = 20
+MOST_ENDED = 500
+MOST_RECENT = 8
+SECONDS = 8.0
+"""The time limit for Temporal and for the audit. A query that no worker answers takes five seconds."""
+STILL_OPEN = timedelta(hours=24)
+"""For this long, an alert's plan or an incomplete run needs a person, unless another run follows it."""
+LONGEST_RUN = timedelta(days=5)
+"""The default limits for an approval and a hold, and `STILL_OPEN`."""
+WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
+router = APIRouter()
+
+
+@dataclass(frozen=True)
+class Need:
+    """A run that needs a person; `tone` is the CSS class of its state."""
+
+    run_id: str
+    title: str
+    state: str
+    tone: str
+    since: datetime | None = None
+    why: str = ""
+
+
+@dataclass
+class Runs:
+    """What Temporal and the audit have supplied, and why one of them has not."""
+
+    needs: list[Need] = field(default_factory=list)
+    running: dict[str, str] = field(default_factory=dict)
+    """The state of each running run, by its id."""
+    recent: list[ReplacementView] | None = None
+    problems: list[str] = field(default_factory=list)
+
+
+@router.get("/")
+async def home(request: Request, services: InjectedServices, _caller: Reader) -> Response:
+    """The first page."""
+    runs = Runs()
+    served = [services.of(name) for name in services.task_queues] or [services]
+    health, _, _ = await asyncio.gather(
+        asyncio.gather(*(request.app.state.surveys.of(each) for each in served)),
+        _noting_problems(runs, "Temporal", asyncio.gather(*(_add_running(runs, each) for each in served))),
+        _noting_problems(runs, "the audit database", _add_ended(runs, services)),
+    )
+    runs.needs.sort(key=lambda need: (need.tone != "bad", need.since or render.now()))
+    return render.page(request, "home.html", runs=runs, health=health)
+
+
+async def _noting_problems(runs: Runs, source: str, reading: Awaitable[object]) -> None:
+    try:
+        async with asyncio.timeout(SECONDS), temporal_errors():
+            await reading
+    except (Problem, AuditUnavailable) as error:
+        runs.problems.append(str(error))
+    except TimeoutError:
+        runs.problems.append(f"{source} does not answer")
+
+
+async def _add_running(runs: Runs, services: Services) -> None:
+    """Add the runs of one admin cluster that wait for an answer, or for a worker."""
+    types = (*replacements.WORKFLOWS, failed_replicas.WORKFLOW_TYPE)
+    query = f"WorkflowType IN {types} AND ExecutionStatus = 'Running' AND TaskQueue = {services.task_queue!r}"
+    running = [run async for run in services.client.list_workflows(query, limit=MOST_RUNNING)]
+    runs.running |= {run.run_id: (_phase(run) or "running").replace("_", " ") for run in running}
+    if running and not await replacements.has_worker(services.client, services.task_queue):
+        why = replacements.no_worker(services.task_queue)
+        runs.needs += [
+            Need(run.run_id, _title(run, services), "no worker", "bad", why=why) for run in running
+        ]
+        return
+    # The run of a whole node does not publish its phase, so only its query tells whether it waits.
+    asked = [run for run in running if run.workflow_type == failed_replicas.WORKFLOW_TYPE]
+    waiting = [run for run in running if _phase(run) in WAITING]
+    needs = await asyncio.gather(*(_ask(run, services) for run in (*asked, *waiting[:MOST_QUERIES])))
+    runs.needs += [*filter(None, needs), *(_by_phase(run, services) for run in waiting[MOST_QUERIES:])]
+
+
+async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
+    progress = await replacements.progress(replacements.handle(services.client, run.id, run.run_id))
+    if progress is None:
+        return Need(run.run_id, _title(run, services), "no worker answers", "bad")
+    if progress.waiting_for is None:
+        return None
+    state, tone = QUESTIONS[progress.waiting_for]
+    why = one_line(progress.reason) or (progress.diagnosis.summary if progress.diagnosis else "")
+    return Need(run.run_id, _title(run, services), state, tone, progress.waiting_since, why)
+
+
+def _by_phase(run: WorkflowExecution, services: Services) -> Need:
+    state, tone = QUESTIONS["approval" if _phase(run) == Phase.WAITING_FOR_APPROVAL else "resolve"]
+    return Need(run.run_id, _title(run, services), state, tone)
+
+
+def _phase(run: WorkflowExecution) -> str | None:
+    return run.typed_search_attributes.get(search_attributes.PHASE)
+
+
+def _title(run: WorkflowExecution, services: Services) -> str:
+    known = run.typed_search_attributes
+    what = known.get(search_attributes.FAILED_REPLICA) or "the failed replica"
+    if run.workflow_type == recovery.WORKFLOW_TYPE:
+        what = "the recovery"
+    if user_cluster := known.get(search_attributes.USER_CLUSTER):
+        return f"{what} of {in_words(user_cluster, services.admin_cluster)}"
+    _, of_node, node = run.id.partition(".node.")
+    if run.workflow_type == failed_replicas.WORKFLOW_TYPE:
+        return f"the failed replicas of {in_words(node if of_node else 'the admin cluster', services.admin_cluster)}"
+    return run.id
+
+
+async def _add_ended(runs: Runs, services: Services) -> None:
+    """Add the recent runs, and the ended runs that still need a person."""
+    runs.needs.extend(await services.audit.ask(_left_to_a_person))
+    runs.recent = (await services.audit.ask(lambda store: store.list(Filters(), limit=MOST_RECENT))).items
+
+
+def _left_to_a_person(store: AuditStore) -> list[Need]:
+    """For each user cluster: its newest run if that ended incomplete, and a newer plan of an alert."""
+    now = render.now()
+    needs: list[Need] = []
+    has_run, has_plan = set(), set()
+    for view in store.list(Filters(plans=True, since=now - LONGEST_RUN), limit=MOST_ENDED).items:
+        if view.where in has_run:
+            continue
+        is_open = view.finished_at is not None and now - view.finished_at < STILL_OPEN
+        if not view.dry_run:
+            has_run.add(view.where)
+            if is_open and view.outcome in BAD:
+                state = view.outcome_in_words.replace("_", " ")
+                needs.append(Need(view.run_id, title_of(view), state, "bad", view.finished_at, view.reason))
+        elif is_open and view.where not in has_plan:
+            events = store.events_of(view.run_id)
+            if _is_of_an_alert(events):
+                has_plan.add(view.where)
+                needs += _of_plan(events)
+    return needs
+
+
+def _is_of_an_alert(events: Sequence[AuditEvent]) -> bool:
+    keys = (event.data.get("key") or "" for event in events if event.kind is EventKind.REQUESTED)
+    return any("alert/incident/" in key for key in keys)
+
+
+def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
+    """An alert's plan needs a person, unless the alerts are resolved or every member answers."""
+    details = details_of(events)
+    view, plan = details.replacement, details.plan
+    is_over = any(
+        event.kind is EventKind.ALERT and event.data.get(incidents.IS_OVER, True) for event in events
+    )
+    if is_over or (plan and needs_no_replacement(plan)):
+        return []
+    state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
+    why = plan.diagnosis.summary if plan and plan.diagnosis else view.reason
+    return [Need(view.run_id, title_of(view), state, tone, view.finished_at, why)]

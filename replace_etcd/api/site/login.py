@@ -1,0 +1,66 @@
+"""`/login` and `/logout`: a person signs in with a token of the API, and returns to the link that was followed."""
+
+from __future__ import annotations
+
+import re
+from http import HTTPStatus
+from typing import Any
+
+import structlog
+from fastapi import APIRouter, Request, Response
+
+from replace_etcd.api.authentication import LOGIN, Reader
+from replace_etcd.api.services import InjectedServices, Services
+from replace_etcd.api.sessions import COOKIE, Sessions
+from replace_etcd.api.site.forms import Form, SessionForm
+from replace_etcd.api.site.render import page, redirect
+from replace_etcd.api.tokens import Role
+
+# Only the site's own pages: a browser reads `//host` and `/\host` as another host.
+OWN_PAGE = re.compile(r"/(replacements(/[\w.%~-]+){0,2}|etcd-clusters)(\?[!-~]*)?", re.ASCII)
+router = APIRouter()
+
+
+@router.get(LOGIN)
+async def login_page(request: Request, next: str = "/") -> Response:
+    """The form, also for a browser that is signed in, so that a second person can use it."""
+    return page(request, "login.html", next=_own_page(next), refusal="")
+
+
+@router.post(LOGIN)
+async def sign_in(request: Request, services: InjectedServices, form: Form) -> Response:
+    """Begin a session. The middleware has counted the attempt against the rate limit."""
+    secret, wanted = form.get("token", "").strip(), _own_page(form.get("next", "/"))
+    token = services.tokens.find(secret)
+    if token is None or Role.READ not in token.roles:
+        services.metrics.turned_away.labels("role-missing" if token else "unauthenticated").inc()
+        refusal = "This token lacks the role read." if token else "This token is not known."
+        return page(request, "login.html", HTTPStatus.FORBIDDEN, next=wanted, refusal=refusal)
+    structlog.get_logger().info("a browser has signed in", name=token.name)
+    sessions: Sessions = request.app.state.sessions
+    response = redirect(request, wanted)
+    response.set_cookie(COOKIE, sessions.begin(token, secret), sessions.seconds, **_flags(request, services))
+    return response
+
+
+@router.post("/logout")
+async def sign_out(
+    request: Request, services: InjectedServices, caller: Reader, _form: SessionForm
+) -> Response:
+    """End the session."""
+    request.app.state.sessions.end(caller.form_key)
+    response = redirect(request, LOGIN)
+    response.delete_cookie(COOKIE, **_flags(request, services))
+    return response
+
+
+def _own_page(wanted: str) -> str:
+    return wanted if OWN_PAGE.fullmatch(wanted) else "/"
+
+
+def _flags(request: Request, services: Services) -> dict[str, Any]:
+    """`Lax`, because a link in a chat has to open signed in. Only `Origin` tells whether a proxy speaks TLS."""
+    settings, origin = services.settings, request.headers.get("origin", "")
+    is_proxied = origin.startswith("https://") or (settings.behind_proxy and not origin.startswith("http://"))
+    secure = is_proxied or settings.tls_certificate is not None
+    return {"path": settings.root or "/", "httponly": True, "samesite": "lax", "secure": secure}

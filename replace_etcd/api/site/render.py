@@ -1,0 +1,103 @@
+"""Renders a page with its navigation and its security headers, and renders an error as a page for a browser."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from functools import cache
+from http import HTTPStatus
+from importlib.resources import files
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from jinja2 import ChoiceLoader, Environment, PackageLoader
+from starlette.datastructures import Headers
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.types import Scope
+
+from replace_etcd.api.authentication import LOGIN, is_page
+from replace_etcd.api.problems import Problem
+from replace_etcd.api.services import services
+from replace_etcd.api.settings import ApiSettings
+from replace_etcd.audit.page import environment
+
+SCRIPT = (files(__package__) / "templates" / "refresh.js").read_text(encoding="utf-8")
+HEADERS = {
+    "Content-Security-Policy": (
+        "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; "
+        f"script-src 'sha256-{base64.b64encode(hashlib.sha256(SCRIPT.encode()).digest()).decode()}'; "
+        "base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+    ),
+    "Referrer-Policy": "same-origin",  # with `no-referrer`, a form sends `Origin: null`
+}
+
+
+def now() -> datetime:
+    """The time up to which a page counts durations."""
+    return datetime.now(UTC)
+
+
+def page(request: Request, template: str, status: int = HTTPStatus.OK, **variables: Any) -> Response:
+    """A page of the site."""
+    return _page(request.scope, services(request).settings, template, status, variables)
+
+
+def redirect(request: Request, path: str) -> Response:
+    """Send the browser to a page of the site."""
+    return RedirectResponse(f"{services(request).settings.root}{path}", HTTPStatus.SEE_OTHER)
+
+
+def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> Response:
+    """The problem as a page if the client has asked for a page, otherwise as JSON."""
+    accepts, path = Headers(scope=scope).get("accept", ""), scope["path"]
+    if problem.status == HTTPStatus.UNAUTHORIZED and _uses_the_login(path, accepts):
+        query = "" if (wanted := _page_of(scope)) == "/" else f"?{urlencode({'next': wanted})}"
+        return RedirectResponse(f"{settings.root}{LOGIN}{query}", HTTPStatus.SEE_OTHER)
+    if not (is_page(path) and "text/html" in accepts):
+        return problem.response()
+    variables = {"problem": problem, "heading": HTTPStatus(problem.status).phrase, "again": _page_of(scope)}
+    response = _page(scope, settings, "problem.html", problem.status, variables)
+    response.headers.update(problem.headers)
+    return response
+
+
+def _uses_the_login(path: str, accepts: str) -> bool:
+    """Programs and spreadsheets keep getting the challenge for a password. Java's client accepts text/html, too."""
+    is_browser = "application/xhtml+xml" in accepts
+    return path == "/" or (is_browser and is_page(path) and not path.endswith(".csv"))
+
+
+def _page_of(scope: Scope) -> str:
+    """The page that a request asked for, or whose form it has sent."""
+    path = quote(f"/{scope['path'].lstrip('/')}")
+    if scope["method"] != "GET":
+        return path.rpartition("/")[0] or "/"
+    return f"{path}?{scope['query_string'].decode('latin-1')}" if scope["query_string"] else path
+
+
+def _page(
+    scope: Scope,
+    settings: ApiSettings,
+    template: str,
+    status: int,
+    variables: Mapping[str, Any],
+) -> Response:
+    common = {
+        "frame": "site.html",
+        "root": settings.root,
+        "path": scope["path"],
+        "viewer": scope.get("state", {}).get("caller"),
+        "now": now(),
+        "script": SCRIPT,
+    }
+    text = _templates().get_template(template).render(**common, **variables)
+    return HTMLResponse(text.encode(errors="replace"), status, HEADERS)
+
+
+@cache
+def _templates() -> Environment:
+    loaders = [PackageLoader(package) for package in ("replace_etcd.api.site", "replace_etcd.audit")]
+    return environment().overlay(loader=ChoiceLoader(loaders))

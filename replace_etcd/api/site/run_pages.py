@@ -1,0 +1,81 @@
+"""`/replacements/ID`: the page of one run, and the forms of that page."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Annotated
+
+from fastapi import APIRouter, Path, Request, Response
+
+from replace_etcd.api import lookup
+from replace_etcd.api.authentication import Caller, Reader, Starter
+from replace_etcd.api.problems import Problem
+from replace_etcd.api.replacement_routes import Id
+from replace_etcd.api.services import InjectedServices, Services
+from replace_etcd.api.site import buttons, plan_start
+from replace_etcd.api.site.forms import SessionForm
+from replace_etcd.api.site.render import page, redirect
+from replace_etcd.api.site.shown_run import show
+from replace_etcd.api.tokens import Role
+from replace_etcd.models.shown_question import question_id
+
+RunId = Annotated[str, Path(pattern=f"^{lookup.UUID.pattern}$")]
+"""A form names its run by id: the name of a user cluster may stand for a newer run by now."""
+router = APIRouter(prefix="/replacements")
+
+
+@router.get("/{id}")
+async def run_page(request: Request, services: InjectedServices, caller: Reader, id: Id) -> Response:
+    """The page of a replacement, a plan, a recovery, or the run of a whole node."""
+    return await _page(request, services, caller, id)
+
+
+@router.post("/{id}/answer")
+async def answer(
+    request: Request, services: InjectedServices, caller: Reader, id: RunId, form: SessionForm
+) -> Response:
+    """Send an answer. If it is not accepted, the page says why, and keeps the comment."""
+    try:
+        await buttons.press(services, id, caller, form)
+    except Problem as problem:
+        return await _page(request, services, caller, id, problem=problem, comment=form.get("comment", ""))
+    return redirect(request, f"/replacements/{id}")
+
+
+@router.post("/{id}/start")
+async def start(
+    request: Request, services: InjectedServices, caller: Starter, id: RunId, form: SessionForm
+) -> Response:
+    """Start the replacement of a plan, and lead to its page."""
+    after = form.get("after", "")
+    if after and not lookup.UUID.fullmatch(after):
+        raise Problem(422, "invalid-input", "after: is not the id of a run")
+    try:
+        started = await plan_start.start(services, await show(services, id), caller, after)
+    except Problem as problem:
+        return await _page(request, services, caller, id, problem=problem)
+    return redirect(request, f"/replacements/{started}")
+
+
+async def _page(
+    request: Request,
+    services: Services,
+    caller: Caller,
+    name: str,
+    *,
+    problem: Problem | None = None,
+    comment: str = "",
+) -> Response:
+    run = await show(services, name)
+    return page(
+        request,
+        "run.html",
+        problem.status if problem else HTTPStatus.OK,
+        run=run,
+        buttons=buttons.buttons_of(run, caller),
+        question=question_id(run.progress.deadline),
+        offer=await plan_start.offer_of(services, run),
+        cannot_start=buttons.missing_role(caller, Role.START),
+        problem=problem,
+        comment=comment,
+    )
