@@ -143,7 +143,8 @@ class RecoveryDataActivities:
         return await self._tools.cluster.get(POD, pod, target.user_cluster) is not None
 
     async def _fetch(self, attempt: Attempt, target: RecoveryTarget) -> Snapshot:
-        settings, volume = self._tools.settings, await mount(self._tools, attempt, target, target.source_pod)
+        settings = self._tools.settings
+        volume = await mount(self._tools, attempt, target, target.source_pod, before_stop=True)
         size = await volume.size_of(SOURCE)
         if not size or target.source is None:
             name = recovery_pod_name(volume.member, settings)

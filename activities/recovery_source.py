@@ -44,13 +44,16 @@ class RecoverySourceActivities:
         """
         tools, target, findings = self._tools, input.target, Findings()
         async with with_few_attempts(), fenced(tools, input) as attempt, AsyncExitStack() as stack:
-            mounts = gather(*(mount(tools, attempt, target, pod) for pod in input.pods))
+            mounts = gather(*(mount(tools, attempt, target, pod, before_stop=True) for pod in input.pods))
             volumes, statuses = await gather(mounts, ask_running_members(tools, target))
             target = target.with_members([volume.member for volume in volumes])
             reader = Reader(target, tools.settings, stack)
             await gather(*map(delete_copies, volumes))
             report_progress("opening a copy of each member's data")
-            idle = [volume for volume in volumes if volume.member.pod not in with_quorum(statuses)]
+            readable = [
+                each for each in volumes if not each.member.is_exclusive or each.member.pod in statuses
+            ]
+            idle = [volume for volume in readable if volume.member.pod not in with_quorum(statuses)]
             read = [
                 *await gather(*(reader.read_member(each, statuses.get(each.member.pod)) for each in idle))
             ]

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import Findings
@@ -41,7 +42,7 @@ def check_need(
         findings.refuse(NEEDED, evidence, replace_instead(target.user_cluster, target.stateful_set))
     elif source is None:
         way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
-        findings.refuse("source", f"no data can be restored: {seen}", way_out)
+        findings.refuse("source", f"no data can be restored: {seen}", _release_claims(target) or way_out)
     elif len(sound) >= quorum(len(target.members)) and not (serving or request.source):
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
@@ -55,6 +56,24 @@ def check_need(
     else:
         findings.ok(NEEDED, seen)
         _warn_of_losses(findings, target, source, serving)
+
+
+def _release_claims(target: RecoveryTarget) -> WayOut | None:
+    """Return how to make ReadWriteOncePod claims readable, unless a preStop hook would mark their data for deletion."""
+    pods = [each.pod for each in target.members if each.is_exclusive]
+    if not pods or target.has_start_scripts or any(each.lost_node for each in target.members):
+        return None
+    stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
+    return WayOut(
+        sentence="stop the members and keep their claims, so that their data can be read",
+        commands=[
+            kubectl_commands.patch(
+                target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}
+            ),
+            kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),
+        ],
+        afterwards="start again; the recovery starts the members",
+    )
 
 
 def _warn_of_losses(

@@ -58,7 +58,13 @@ def owner_of(found: Object) -> Object:
 
 
 def recovery_pod(
-    target: RecoveryTarget, member: RecoveryMember, template: Object, settings: Settings, record: Object
+    target: RecoveryTarget,
+    member: RecoveryMember,
+    template: Object,
+    settings: Settings,
+    record: Object,
+    *,
+    source: Object | None = None,
 ) -> Object:
     """Return the Pod for one member's volume. The record owns the Pod, so that Kubernetes deletes both together."""
     etcd = next(each for each in template["containers"] if each["name"] == target.container)
@@ -78,7 +84,10 @@ def recovery_pod(
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }
-    volumes = [{"name": "data", **volume_source(member, settings)}, {"name": "snapshot", "emptyDir": {}}]
+    volumes = [
+        {"name": "data", **(source or volume_source(member, settings))},
+        {"name": "snapshot", "emptyDir": {}},
+    ]
     return {
         "apiVersion": "v1",
         "kind": "Pod",

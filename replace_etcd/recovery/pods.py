@@ -20,14 +20,22 @@ GONE_SECONDS = 120.0
 NO_EMPTY_DIR = "; if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it"
 
 
-async def mount(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str) -> MemberVolume:
-    """Return a member's volume, after starting its recovery Pod if that does not run. The result knows its node."""
+async def mount(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str, *, before_stop: bool = False
+) -> MemberVolume:
+    """Return a member's volume, after starting its recovery Pod if that does not run. The result knows its node.
+
+    `before_stop`, a ReadWriteOncePod claim is in use: the Pod gets an empty directory, and can only open snapshots.
+    """
     member, cluster = target.member(pod), tools.cluster
     name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
     if target.keeps_pods:
         member = await _with_its_pod(cluster, member, namespace)
     found = await cluster.get(POD, name, namespace)
-    if found is not None and not _can_be_used(found, volume_source(member, tools.settings)):
+    source = (
+        {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
+    )
+    if found is not None and not _can_be_used(found, source):
         if LABEL not in (found["metadata"].get("labels") or {}):
             raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
         await delete_pod(cluster, attempt, found)
@@ -39,7 +47,7 @@ async def mount(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: s
         )
         await attempt.check_before_change()
         found = await cluster.create(
-            POD, recovery_pod(target, member, template, tools.settings, record), namespace
+            POD, recovery_pod(target, member, template, tools.settings, record, source=source), namespace
         )
         attempt.settled()
     if not is_ready(found):
@@ -72,8 +80,8 @@ async def _with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace
 
 def _can_be_used(pod: Object, volume: Object) -> bool:
     ((kind, source),) = volume.items()
-    mounted = pod["spec"]["volumes"][0].get(kind) or {}
-    has_volume = all(mounted.get(key, "") == value for key, value in source.items())
+    mounted = pod["spec"]["volumes"][0].get(kind)
+    has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
     is_over = "deletionTimestamp" in pod["metadata"] or pod.get("status", {}).get("phase") in (
         "Failed",
         "Succeeded",

@@ -30,7 +30,7 @@ id=$(etcdctl --endpoints=vault-0.vault:2379 member list | grep -F "$ETCD_INITIAL
 """
 
 
-def manifests(image, *, has_hook, state_in_config_map, volume, pods, access_mode):
+def manifests(image, *, has_hook, state_in_config_map, volume, pods):
     variables = {
         "ETCD_ON_K8S": "yes",
         "ETCD_DATA_DIR": "/disk/db",
@@ -51,7 +51,7 @@ def manifests(image, *, has_hook, state_in_config_map, volume, pods, access_mode
         "volumeMounts": [{"name": "disk", "mountPath": "/disk"}],
     } | ({"lifecycle": {"preStop": {"exec": {"command": [f"{SCRIPTS}/prestop.sh"]}}}} if has_hook else {})
     labels = {"app": "vault"}
-    claim = {"accessModes": [access_mode], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     service = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": labels}
     stateful_set = {
         "serviceName": "vault",
@@ -81,13 +81,7 @@ class Chart:
         self.before, self.first_pod = {}, {}
 
     async def install(
-        self,
-        *,
-        has_scripts=True,
-        state_in_config_map=False,
-        volume=None,
-        pods=PODS,
-        access_mode="ReadWriteOnce",
+        self, *, has_scripts=True, state_in_config_map=False, volume=None, pods=PODS, edit=None
     ):
         product, image, files = self.product, "charts.example/etcd:old", {}
         await reset(product)
@@ -100,13 +94,10 @@ class Chart:
         built = Image(name=image, etcd=product.backend.etcd, files=files, entrypoint=list(files)[:1])
         await product.lab.publish_image(built)
         objects = manifests(
-            image,
-            has_hook=has_scripts,
-            state_in_config_map=state_in_config_map,
-            volume=volume,
-            pods=pods,
-            access_mode=access_mode,
+            image, has_hook=has_scripts, state_in_config_map=state_in_config_map, volume=volume, pods=pods
         )
+        if edit:
+            edit(objects[-1]["spec"])
         await product.backend.apply(objects, "vault")
         for pod in pods:
             await eventually(

@@ -19,6 +19,7 @@ from tests.support.backends.real_nodes import (
 )
 from tests.support.rbac import FILE
 from tests.support.recovery import approve, next_question, recover, start_recovery, workloads
+from tests.support.way_out import carries_out, carry_out
 from tests.support.worker_account import Identity
 
 pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
@@ -232,15 +233,27 @@ async def test_failure_before_the_switch_puts_everything_back(product):
     )
 
 
-async def test_claims_that_only_one_pod_may_mount(product):
-    chart = await Chart(product).install(has_scripts=False, access_mode="ReadWriteOncePod")
+@carries_out("recovery.findings._release_claims")
+@pytest.mark.parametrize("answers", [True, False], ids=["the survivor answers", "no member answers"])
+async def test_claims_that_only_one_pod_may_mount(product, tmp_path, answers):
+    def edit(spec):
+        spec["volumeClaimTemplates"][0]["spec"]["accessModes"] = ["ReadWriteOncePod"]
+        variables = spec["template"]["spec"]["containers"][0]["env"]
+        variables.remove({"name": "ETCD_ON_K8S", "value": "yes"})
+
+    chart = await Chart(product).install(has_scripts=False, edit=edit)
     await chart.damage("corrupt-db", PODS[0])
-    await chart.damage("corrupt-wal", PODS[1])
+    await chart.damage("corrupt-db", PODS[1])
+    if not answers:
+        await chart.damage("hang", PODS[2])
+        refused = await recover(product, "vault", "vault")
+        await carry_out(refused.plan, "source", product.lab.kubeconfig, tmp_path)
     result = await recover(product, "vault", "vault")
     assert result.outcome == "recovered", result.reason
-    assert all(member.is_exclusive for member in result.plan.recovery.members)
+    assert result.plan.recovery.source.reading is (Reading.SNAPSHOT if answers else Reading.COPY)
     for pod in PODS:
         assert (await chart.etcdctl(pod, "get", "key")).split() == ["key", "kept"]
+    assert await chart.spec() == chart.before
 
 
 async def test_worker_with_only_the_documented_permissions(product):

@@ -32,7 +32,7 @@ async def examine(run: Run) -> None:
     if run.target.action is Action.RESTORE:
         failed = run.plan.diagnosis.failed if run.plan.diagnosis else []
         unsound = [member.pod for member in failed if member.cause in UNSOUND]
-        await run.step(Source.examine_data, pods=_mountable(run), unsound=unsound)
+        await run.step(Source.examine_data, pods=run.with_volume, unsound=unsound)
     else:
         await run.step(Source.find_kept_data)
 
