@@ -182,6 +182,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """The resources of the container that opens the data, which needs as much memory as etcd."""
     has_start_scripts: bool = False
     """Whether the image keeps the member ID and a removal marker in files of its own."""
+    keeps_pods: IfSet[bool] = False
+    """Whether the members are stopped inside their pods, instead of by scaling the StatefulSet to 0."""
     service_to_widen: str = ""
     serving_revision: IfSet[int] = 0
     """The revision of members that have a quorum, if there are any. Only newer data may replace theirs."""
@@ -204,11 +206,6 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
         """Return the target with these members in place of the members of the same pods."""
         by_pod = {member.pod: member for member in (*self.members, *changed)}
         return self.model_copy(update={"members": list(by_pod.values())})
-
-    @property
-    def keeps_pods(self) -> bool:
-        """Whether the members are stopped inside their pods, because the data would be deleted with the pods."""
-        return not self.members[0].volume.outlives_pod
 
     @property
     def lost_nodes(self) -> list[LostNode]:

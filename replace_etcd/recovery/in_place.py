@@ -1,7 +1,7 @@
-"""Stops and starts members without deleting their pods, because their data is in an `emptyDir`.
+"""Stops and starts members inside their pods: for data in an `emptyDir`, and under a controller that reverts scaling.
 
 The image is the only field of a container that may change. With an invalid name for the image, the kubelet stops the
-container, contacts no registry, and keeps the pod's volumes. The recovery Pod mounts the `emptyDir` from the node.
+container, contacts no registry, and keeps the pod's volumes.
 """
 
 import copy

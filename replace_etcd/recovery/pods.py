@@ -29,7 +29,7 @@ async def mount(
     """
     member, cluster = target.member(pod), tools.cluster
     name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
-    if target.keeps_pods:
+    if not member.volume.outlives_pod:
         member = await _with_its_pod(cluster, member, namespace)
     found = await cluster.get(POD, name, namespace)
     source = (
@@ -52,7 +52,7 @@ async def mount(
         attempt.settled()
     if not is_ready(found):
         report_progress(f"waiting until pod {name} has mounted {member.volume}")
-        found = await _until_ready(cluster, found, NO_EMPTY_DIR if target.keeps_pods else "")
+        found = await _until_ready(cluster, found, "" if member.volume.outlives_pod else NO_EMPTY_DIR)
     return MemberVolume(tools, target, member.model_copy(update={"node": found["spec"]["nodeName"]}))
 
 

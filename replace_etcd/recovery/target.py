@@ -62,6 +62,7 @@ async def plan_target(state: PreflightState, request: RecoveryRequest, run_id: s
         members=members,
         token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
         has_start_scripts=has_start_scripts(container),
+        keeps_pods=_keeps_pods(state, members),
         tolerations=template.get("tolerations") or [],
         pull_secrets=template.get("imagePullSecrets") or [],
         **_credentials(state, members[0]),
@@ -73,6 +74,16 @@ async def plan_target(state: PreflightState, request: RecoveryRequest, run_id: s
         await _check_start(state, target)
         target = await _with_service(state, await _with_clients(state, target))
     return await _admitted(state, target)
+
+
+def _keeps_pods(state: PreflightState, members: list[RecoveryMember]) -> bool:
+    """A controller that reverts scaling leaves pods alone, but a claim can be renewed only while it has no pod."""
+    if not members[0].volume.outlives_pod:
+        return True
+    shape, _ = recognise(state.stateful_set, state.etcd_container)
+    scheduled = [pod for pod in state.pods.values() if pod["spec"].get("nodeName")]
+    needs_deletion = any(each.needs_volume or each.is_exclusive for each in members)
+    return shape.is_reconciled and len(scheduled) == len(members) and not needs_deletion
 
 
 def _credentials(state: PreflightState, first: RecoveryMember) -> Object:
@@ -119,7 +130,7 @@ async def _check_start(state: PreflightState, target: RecoveryTarget) -> None:
     if shape.own_way:
         evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
         findings.refuse("controller", evidence, "use the restore of that product")
-    elif owners or shape.is_reconciled:
+    elif (owners or shape.is_reconciled) and not target.keeps_pods:
         evidence = (
             f"{', '.join(owners) or shape.name} may scale the StatefulSet up again; the run then rolls back"
         )
@@ -134,8 +145,9 @@ async def _check_start(state: PreflightState, target: RecoveryTarget) -> None:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
     pod = new_pod(found, target.members[0].pod)
-    if target.keeps_pods:
+    if not target.members[0].volume.outlives_pod:
         _check_empty_dirs(state, target)
+    if target.keeps_pods:
         pod = stopped_pod(found, target, target.members[0])
     admission = await try_admission(state.tools.cluster, pod, list(state.pods.values()))
     evidence = f"refused in a dry run: {admission.refused}" if admission.refused else "admitted in a dry run"
