@@ -111,4 +111,5 @@ def temporal_command(choice: str, workflow_id: str, workflow_type: str = "") -> 
 
 def in_web_ui(answer: AnswerCommand) -> str:
     """How to give this answer in Temporal's Web UI, in Markdown."""
-    return f"On this page: *Send an Update* or *Send a Signal*, `{answer.update}`, `{json.dumps(answer.argument)}`"
+    where = "On this page: *More Actions*, then *Send an Update* or *Send a Signal*"
+    return f"{where}, with the name `{answer.update}` and the data `{json.dumps(answer.argument)}`"

@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 
 import pytest
+from playwright.async_api import expect
 from temporalio.client import Client
 
 from lab.temporal_server import TemporalServer
@@ -14,10 +15,11 @@ from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, Script
-from tests.support.terminal import client, script, working
+from tests.support.terminal import Terminal, client, script, user_cluster, working
+from tests.support.waiting import until
 from tests.ui.web_ui import web_ui
 
-__all__ = ["client", "script"]
+__all__ = ["client", "script", "user_cluster"]
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "start.md").read_text()
 ID = "replace-etcd.user-cluster-1"
@@ -60,3 +62,33 @@ async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
         assert (await run.result()).approved_by == "alice"
         await ui.timeline(ID, "drain node-2: 3 pods to evict", "remove member b1 (kube-etcd-1)")
         await ui.details(ID, "kube-etcd-1 of user-cluster-1: replaced", "✔ cordon node-2")
+
+
+@pytest.mark.needs("time")
+@pytest.mark.needs("chromium")
+async def test_run_with_a_random_id_is_found_and_answered_in_the_web_ui(server, client, script, user_cluster):
+    script.queue = "replace-etcd"
+    async with working(client, script), web_ui(server.ui, height=1400) as ui:
+        await ui.fill_in_the_start_form(
+            "", json.dumps({"user_cluster": user_cluster, "require_approval": True})
+        )
+        run = replacements.handle(client, await ui.choose_a_random_id(), None)
+        await ui.start()
+        await ui.details(run.id, "More Actions, then Send an Update or Send a Signal", '{"approver": "YOU"}')
+        status = await Terminal(server.address, script.queue)("status", user_cluster, "--json")
+        assert status.json["workflow_id"] == run.id
+
+        dialog = await ui.answer("Send an Update", "approve")
+        await expect(dialog).to_contain_text('send data such as {"approver": "YOU"}; approver: is missing')
+        await expect(dialog).not_to_contain_text(".py")
+        await dialog.get_by_role("button", name="Cancel").last.click()
+
+        await ui.answer("Send a Signal", "approve", '{"user": "ann"}')
+
+        async def is_rejected():
+            return (await run.query("progress"))["rejected_signal"]
+
+        await until(is_rejected)
+        await ui.details(run.id, "Not accepted:", "user: is not a known field", "Waits for approval")
+        await ui.answer("Send a Signal", "approve", '{"approver": "ann"}')
+        assert (await run.result()).approved_by == "ann"

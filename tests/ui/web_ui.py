@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from playwright.async_api import Page, async_playwright, expect
+from playwright.async_api import Locator, Page, async_playwright, expect
 
 WITHIN_MS = 60_000
 # Chromium contacts its vendor's hosts for updates, and the Web UI contacts a host of Temporal for news.
@@ -33,6 +34,28 @@ class WebUi:
         # Leaving the field indents the JSON, which moves the button away from under the first click.
         await self.page.get_by_role("heading", name="Start Workflow").click()
         await expect(field.locator(".cm-line").nth(1)).to_be_visible()
+
+    async def choose_a_random_id(self) -> str:
+        """Press *Random UUID* in the form, and return the workflow id."""
+        await self.page.get_by_role("button", name="Random UUID").click()
+        field = self.page.locator("#workflowId")
+        await expect(field).to_have_value(re.compile("^[0-9a-f-]{36}$"))
+        return await field.input_value()
+
+    async def answer(self, action: str, name: str, data: str = "") -> Locator:
+        """Send an update or a signal from the open page of a workflow, and return the dialog."""
+        await self.page.get_by_role("button", name="More Actions").click()
+        await self.page.get_by_role("menuitem", name=action).click()
+        dialog = self.page.locator("dialog[open]")
+        await dialog.locator("button:has(input[id$=-select])").first.click()
+        await dialog.get_by_role("option", name=name, exact=True).click()
+        if data:
+            await dialog.locator(".cm-content").first.click()
+            await self.page.keyboard.insert_text(data)
+            await dialog.locator(".cm-content").first.blur()  # this indents the JSON, and moves the button
+            await expect(dialog.locator(".cm-line").nth(1)).to_be_visible()
+        await dialog.get_by_role("button", name="Submit").click()
+        return dialog
 
     async def start(self) -> None:
         """Press the button that starts the workflow."""

@@ -8,6 +8,7 @@ from temporalio.client import WorkflowHandle
 
 from replace_etcd.audit.views import details_of
 from replace_etcd.models.audit import EventKind
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
@@ -79,6 +80,18 @@ async def test_hold_and_its_end_are_reported(scripted: ScriptedWorker) -> None:
     assert scripted.script.notices[-1].event is Outcome.LEFT_INCOMPLETE
     failed = [event.data["name"] for event in scripted.script.events if event.data.get("error")]
     assert failed == ["add_member"]
+
+
+async def test_every_notice_of_a_run_has_the_diagnosis(scripted: ScriptedWorker) -> None:
+    diagnosis = EtcdDiagnosis(cure=Cure.REPLACE, summary="The log of kube-etcd-1 is damaged.")
+    scripted.script.answers["preflight"] = PreflightResult(
+        plan=PLAN.model_copy(update={"diagnosis": diagnosis})
+    )
+    handle = await held(scripted, "add_member")
+    await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
+    await handle.result()
+    await until(lambda: len(scripted.script.notices) == 2)
+    assert {notice.diagnosis for notice in scripted.script.notices} == {diagnosis.summary}
 
 
 async def test_cancellation_and_its_outcome_are_audited(scripted: ScriptedWorker) -> None:

@@ -31,6 +31,7 @@ INVALID = [
 async def rejection(handle, name, *data):
     with pytest.raises(WorkflowUpdateFailedError) as caught:
         await handle.execute_update(name, args=data)
+    assert caught.value.cause.failure.stack_trace == ""
     return caught.value.cause.message
 
 

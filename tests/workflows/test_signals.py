@@ -48,7 +48,7 @@ async def test_rejected_signal_shows_in_the_progress_the_page_and_the_audit(scri
     progress = await waiting(handle)
     page = details(handle.id, ReplacementRequest(user_cluster="a"), None, progress)
     assert f"**Not accepted:** the signal {name} was rejected" in page
-    assert '*Send a Signal*, `approve`, `{"approver": "YOU"}`' in page
+    assert '*Send a Signal*, with the name `approve` and the data `{"approver": "YOU"}`' in page
     await handle.signal("decline", {"by": "bob"})
     assert (await scripted.failure(handle))[1].outcome is Outcome.DECLINED
     (event,) = {each.key: each for each in scripted.script.events if each.kind is EventKind.REJECTED}.values()

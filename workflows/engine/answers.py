@@ -6,12 +6,13 @@ signal passes the update's checks. Its sender hears no rejection, so the run sho
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar, NoReturn, Protocol
+from typing import Any, ClassVar, Protocol
 
 from pydantic import ValidationError
 from temporalio import workflow
+from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure
 from temporalio.common import RawValue
-from temporalio.exceptions import ApplicationError
+from temporalio.exceptions import ApplicationError, FailureError
 
 from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
@@ -61,8 +62,7 @@ def update(name: str) -> Any:
         self.accept_answer(name, self.read_answer(name, data))
 
     def validate(self: Any, data: Any = None, *_: Any) -> None:
-        must_be_shown(self._asker.open.deadline if self._asker.open else None)
-        self.check_answer(name, self.read_answer(name, data))
+        self.validate_update(name, data)
 
     handler = workflow.update(name=name)(handle)
     handler.validator(validate)
@@ -95,10 +95,21 @@ class TakesAnswers:
         workflow.set_dynamic_signal_handler(self._receive_unknown)
         workflow.set_dynamic_update_handler(self._reject_unknown, validator=self._reject_unknown)
 
+    def validate_update(self, name: str, data: Any) -> None:
+        """Reject an update that fails a check. The failure has no stack trace, which the Web UI would show."""
+        try:
+            must_be_shown(self._asker.open.deadline if self._asker.open else None)
+            self.check_answer(name, self.read_answer(name, data))
+        except ApplicationError as error:
+            info = ApplicationFailureInfo(type=error.type or "")
+            failure = Failure(message=error.message, application_failure_info=info)
+            raise FailureError(error.message, failure=failure) from None
+
     def read_answer(self, name: str, data: Any) -> Input:
         """Return the validated answer, or raise `InvalidInput` with an example of the data."""
         if name not in self.ANSWERS:
-            self._reject_unknown(name, ())
+            known = ", ".join(self.ANSWERS)
+            raise ApplicationError(f"this run has no answer {name[:LONGEST_NAME]}; send one of: {known}")
         try:
             return self.ANSWERS[name].model_validate({} if data is None else data)
         except ValidationError as error:
@@ -130,6 +141,5 @@ class TakesAnswers:
     def _receive_unknown(self, name: str, _: Sequence[RawValue]) -> None:
         self._receive(name)
 
-    def _reject_unknown(self, name: str, _: Sequence[RawValue]) -> NoReturn:
-        known = ", ".join(self.ANSWERS)
-        raise ApplicationError(f"this run has no answer {name[:LONGEST_NAME]}; send one of: {known}")
+    def _reject_unknown(self, name: str, _: Sequence[RawValue]) -> None:
+        self.validate_update(name, None)
