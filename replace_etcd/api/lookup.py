@@ -106,13 +106,13 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
         newest = is_user_cluster(wanted) and store.newest_of(
             wanted, chosen.admin_cluster, usual, recoveries=False
         )
-        found = store.show(newest or store.find(wanted) or "")
-        # A user cluster without runs must not be taken for the prefix of a run id.
-        return (
-            found
-            if found and (newest or wanted in (found.replacement.run_id, found.replacement.workflow_id))
-            else None
-        )
+        if newest:
+            return store.show(newest)
+        found = store.show(store.find(wanted) or "")
+        if found is None or wanted not in (found.replacement.run_id, found.replacement.workflow_id):
+            return None  # a user cluster without runs is no prefix of a run id
+        is_elsewhere = is_user_cluster(wanted) and found.replacement.admin_cluster != chosen.admin_cluster
+        return None if is_elsewhere else found
 
     try:
         details = await services.audit.ask(read)
@@ -190,7 +190,7 @@ async def _in_temporal(
         )
     ):
         return found
-    return await any_id.with_id(services.client, name)
+    return await any_id.with_id(services.client, name, services.task_queue)
 
 
 def _in_admin_cluster(services: Services, name: str) -> tuple[Services, str]:

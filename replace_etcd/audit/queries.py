@@ -65,7 +65,8 @@ def find_run(connection: Connection, names: Sequence[str]) -> str | None:
 
 def newest_with_id(connection: Connection, workflow_id: str) -> str | None:
     """The id of the newest run of a workflow id."""
-    return connection.execute(_newest_first(first.c.workflow_id == workflow_id).limit(1)).scalar()
+    found = connection.execute(_newest_first(first.c.workflow_id == workflow_id).limit(1)).first()
+    return str(found.run_id) if found else None
 
 
 def runs_beginning_with(connection: Connection, prefix: str, *conditions: ColumnElement[bool]) -> list[str]:

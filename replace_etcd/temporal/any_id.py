@@ -19,6 +19,7 @@ from temporalio.client import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models.request import DNS_LABEL
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.admin_clusters import PLAN_PREFIX
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX, REPLACEMENT_TYPE
@@ -59,9 +60,15 @@ async def describe(
         return None
 
 
-async def with_id(client: Client, name: str) -> WorkflowExecutionDescription | None:
-    """The newest run of this workflow id, or the run with this run id; None if it is not one of `TYPES`."""
+async def with_id(client: Client, name: str, task_queue: str | None) -> WorkflowExecutionDescription | None:
+    """The newest run of this workflow id, or the run with this run id; None if it is not one of `TYPES`.
+
+    A name that may mean a user cluster of this task queue never finds a run of another admin cluster.
+    """
     found = await describe(client, name)
+    may_be_user_cluster = re.fullmatch(DNS_LABEL, name) and not UUID.fullmatch(name)
+    if found and may_be_user_cluster and task_queue not in (None, found.task_queue):
+        return None
     if found is None and UUID.fullmatch(name):
         async for run in client.list_workflows(f"RunId = {literal(name)}", limit=1):
             found = await describe(client, run.id, run.run_id)
@@ -96,20 +103,22 @@ async def of_user_cluster(
     elif workflow_type == REPLACEMENT_TYPE:
         which += f" AND {NOT_PLANNED}"
     for run in await search(client, task_queue, workflow_type, which, unusual):
-        is_refused_plan = (
-            run.id.startswith(PLAN_PREFIX) and run.typed_search_attributes.get(OUTCOME) == Outcome.REFUSED
-        )
-        request = {"dry_run": True} if is_refused_plan else await request_of(client, run)
-        is_plan = workflow_type == REPLACEMENT_TYPE and request.get("dry_run")
-        if (
-            is_plan
-            or request.get("user_cluster", run.typed_search_attributes.get(USER_CLUSTER)) != user_cluster
-        ):
+        if not await _acts_on(client, run, user_cluster):
             continue
         found = await describe(client, run.id, run.run_id)
         if found and (is_running(found) or not only_running):
             return found
     return None
+
+
+async def _acts_on(client: Client, run: WorkflowExecution, user_cluster: str) -> bool:
+    """The input decides: no search attribute marks a dry run, and the start form copies those of another run."""
+    attributes = run.typed_search_attributes
+    if run.id.startswith(PLAN_PREFIX) and attributes.get(OUTCOME) == Outcome.REFUSED:
+        return False  # alerts make many of these
+    request = await request_of(client, run)
+    is_plan = run.workflow_type == REPLACEMENT_TYPE and request.get("dry_run")
+    return not is_plan and request.get("user_cluster", attributes.get(USER_CLUSTER)) == user_cluster
 
 
 async def running_on_node(

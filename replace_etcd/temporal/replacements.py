@@ -137,7 +137,7 @@ async def find(
     """The replacement or recovery of a user cluster, else the run with this id; None if there is none."""
     if is_user_cluster(name) and (found := await of_user_cluster(client, name, admin_cluster, task_queue)):
         return found
-    found = await (newest_run(client, name) if "." in name else any_id.with_id(client, name))
+    found = await (newest_run(client, name) if "." in name else any_id.with_id(client, name, task_queue))
     return found and await any_id.last_of_chain(client, found)
 
 

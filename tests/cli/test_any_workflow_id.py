@@ -136,7 +136,11 @@ async def test_run_that_no_worker_has_begun_is_met(client, script, user_cluster,
 async def test_run_of_another_admin_cluster_is_not_met(client, script, apis, user_cluster, start):
     api = apis.one(admin_clusters={"berlin": script.queue, "paris": f"{script.queue}.paris"})
     async with working(client, script):
-        run = await start(require_approval=True)
+        run = await start(user_cluster, require_approval=True)
+        await waiting(run)
+        in_berlin = [event.model_copy(update={"admin_cluster": "berlin"}) for event in script.events]
+        await api.services.audit.ask(lambda store: store.append(in_berlin))
+        assert await replacements.find(client, user_cluster, "paris", f"{script.queue}.paris") is None
         path = f"/v1/replacements/{user_cluster}?admin_cluster="
         assert (await api.get(f"{path}berlin")).json()["id"] == run.run_id
         assert (await api.get(f"{path}paris")).status_code == 404
