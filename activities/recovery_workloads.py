@@ -43,8 +43,9 @@ class RecoveryWorkloadActivities:
 
         A pod that stays is only named: after the revision bump it has to read everything again anyway.
         """
+        off = {node.name for node in input.target.lost_nodes}
         async with fenced(self._tools, input) as attempt:
-            staying = await gather(*(self._stop_client(attempt, client) for client in input.target.clients))
+            staying = await gather(*(self._stop_client(attempt, each, off) for each in input.target.clients))
         still = ", ".join(pod for pods in staying for pod in pods)
         stopped = ", ".join(map(str, input.target.clients)) or "none was found"
         return StepResult(note=f"{stopped}; still terminating: {still}" if still else stopped)
@@ -131,8 +132,8 @@ class RecoveryWorkloadActivities:
             note=", ".join(each.pod for each in members), left=[each for each in problems if each]
         )
 
-    async def _stop_client(self, attempt: Attempt, client: Client) -> list[str]:
-        """Return the pods that have not ended in time."""
+    async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
+        """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""
         cluster, kind = self._tools.cluster, SCALABLE[client.kind]
         found = await guarded_patch(
             self._tools, attempt, kind, client.name, client.namespace, change=scaled_to_zero
@@ -152,7 +153,7 @@ class RecoveryWorkloadActivities:
             pods = [
                 pod
                 for pod in await cluster.find(POD, client.namespace)
-                if matches_labels(selector, labels_of(pod))
+                if matches_labels(selector, labels_of(pod)) and pod["spec"].get("nodeName") not in off
             ]
             await gather(*(stop(pod) for pod in pods if _belongs_to(pod, client)))
         return staying
