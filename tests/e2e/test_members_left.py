@@ -11,9 +11,11 @@ from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
+from tests.support.backends.lab import as_asked, lab_backend
 from tests.support.members_left import all_vote, ask, leave, listed, undisturbed
-from tests.support.product import NAMESPACE, product_in_lab, until
+from tests.support.product import NAMESPACE, product_in_lab, running_product, until
 from tests.support.recovery import approve, next_question, recover, start_recovery
+from tests.support.repetition import repeating_worker
 from tests.support.way_out import carries_out, check_of
 
 pytestmark = pytest.mark.needs("namespaces", "time")
@@ -36,6 +38,14 @@ async def approved(product):
     assert (await next_question(product, handle)).waiting_for == "approval"
     await approve(handle, "kube-etcd")
     return handle
+
+
+async def abort_after(product, step):
+    handle = await approved(product)
+    await product.until_step_done(handle, step)
+    await handle.execute_update("abort", {"by": "ann", "reason": "why"})
+    with pytest.raises(WorkflowFailureError):
+        await handle.result()
 
 
 @carries_out("diagnosis.members_left.add_by_recovery")
@@ -75,11 +85,7 @@ async def test_four_of_five_and_a_learner_of_an_earlier_try(tmp_path):
 async def test_an_abort_and_a_terminated_run_leave_nothing_and_the_next_run_goes_on(tmp_path):
     async with lab(tmp_path) as product:
         before = await two_leave(product)
-        handle = await approved(product)
-        await product.until_step_done(handle, "add_learner")
-        await handle.execute_update("abort", {"by": "ann", "reason": "why"})
-        with pytest.raises(WorkflowFailureError):
-            await handle.result()
+        await abort_after(product, "add_learner")
         assert len(await listed(product, PODS[0])) == 1
         assert await undisturbed(product, PODS[0]) == before
 
@@ -91,6 +97,23 @@ async def test_an_abort_and_a_terminated_run_leave_nothing_and_the_next_run_goes
         await all_vote(product, result)
         assert result.plan.recovery.addition.departed == [PODS[2]]
         assert await undisturbed(product, PODS[0]) == before
+
+
+async def test_every_change_and_every_step_can_be_repeated(tmp_path):
+    async with (
+        running_product(lab_backend(as_asked(LabOptions())), tmp_path) as product,
+        repeating_worker(product) as lost,
+    ):
+        await product.lab.start_traffic()
+        await leave(product, PODS[0], PODS[1])
+        before = await undisturbed(product, PODS[0], PODS[2])
+        await abort_after(product, "add_learner")
+        result = await recover(product, "kube-etcd")
+        await all_vote(product, result)
+        assert await undisturbed(product, PODS[0], PODS[2]) == before
+    assert min(step.attempts for step in result.steps) > 1
+    changing = {"stop_departed_pods", "add_learner", "start_learner", "promote_learner", "remove_learner"}
+    assert changing <= {key[0] for key in lost}
 
 
 async def test_a_wiped_member_that_is_a_cluster_of_its_own_is_not_taken_for_the_members_left(tmp_path):
