@@ -246,4 +246,5 @@ class RecoverEtcd(TakesAnswers):
         if isinstance(answer, RecoveryApproval):
             wanted = self._run.target.stateful_set
             if answer.confirm.strip() not in (wanted, f"{self._run.target.user_cluster}/{wanted}"):
-                raise ApplicationError(f"a recovery may lose writes: to approve it, set confirm to {wanted}")
+                does = "changes the members" if self._run.target.addition else "may lose writes"
+                raise ApplicationError(f"a recovery {does}: to approve it, set confirm to {wanted}")

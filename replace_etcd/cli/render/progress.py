@@ -62,6 +62,7 @@ RECOVERY_PHASES = (
     *(Phase.PREFLIGHT, Phase.EXAMINING, Phase.PREPARING, Phase.STOPPING),
     *(Phase.SWITCHING, Phase.STARTING, Phase.VERIFYING, Phase.RESTORING),
 )
+ADDITION_PHASES = (Phase.PREFLIGHT, Phase.EXAMINING, Phase.ADDING_MEMBERS)
 
 
 class Narrator:
@@ -230,9 +231,10 @@ class ProgressView:
             return Text("")
         if not self.is_of_fleet:
             phases = RECOVERY_PHASES if is_recovery(self._workflow_id, self._workflow_type) else PHASES
+            is_adding = progress.phase is Phase.ADDING_MEMBERS
             return Group(
                 self._spinning(self._activity_line(progress, self._attempt)),
-                _one_row(phase_line(progress, phases)),
+                _one_row(phase_line(progress, ADDITION_PHASES if is_adding else phases)),
             )
         running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
         is_planning = progress.phase is Phase.PREFLIGHT
