@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import secrets
 from datetime import timedelta
+from typing import Any
 
 import structlog
 from pydantic import Field
@@ -86,7 +87,7 @@ async def decide(
         raise Problem(
             422, "invalid-input", f"confirm approves a recovery, and {found.workflow_id} is a replacement"
         )
-    if update == "approve" and requested_by(found) == caller.name:
+    if update == "approve" and await _requested_by(services, found) == caller.name:
         what = "recovery" if found.is_recovery else "replacement"
         why = f"{caller.name} requested this {what}, so somebody else has to approve it"
         await _record_rejected(services, found, update, argument, why)
@@ -113,11 +114,25 @@ async def answer(
     return await _send(services, found, caller, update, argument, question=question)
 
 
-def requested_by(found: FoundRun) -> str | None:
-    """Who requested the run: from its search attributes, or from the audit if no worker has begun the run."""
+async def _requested_by(services: Services, found: FoundRun) -> str | None:
+    """Who requested the run. A whole node has no search attributes, nor has a run that no worker has begun."""
     described = found.described
-    by = described.typed_search_attributes.get(search_attributes.REQUESTED_BY) if described else None
-    return by or (found.details.replacement.requested_by if found.details else None)
+    if by := described and described.typed_search_attributes.get(search_attributes.REQUESTED_BY):
+        return by
+    if found.details and found.details.request:
+        return found.details.replacement.requested_by
+    async with temporal_errors():
+        return (await input_of(services, found)).get("requested_by")
+
+
+async def input_of(services: Services, found: FoundRun) -> dict[str, Any]:
+    """The request in a run's history; empty if Temporal lacks the run, or the input is no JSON object."""
+    if found.described is not None:
+        async for event in handle_of(services, found).fetch_history_events(page_size=1):
+            payloads = event.workflow_execution_started_event_attributes.input.payloads[:1]
+            given = await services.client.data_converter.decode(payloads)
+            return given[0] if given and isinstance(given[0], dict) else {}
+    return {}
 
 
 def handle_of(services: Services, found: FoundRun) -> replacements.Handle:

@@ -76,10 +76,11 @@ async def test_plan_of_an_alert_needs_a_person_until_the_alert_is_resolved(clien
         await ann.sees("/", "Nothing waits for a person")
 
 
-async def test_incomplete_run_needs_a_person_until_another_run_follows(api, script):
+async def test_incomplete_run_needs_a_person_until_another_run_continues_it(api, script):
     now = datetime.now(UTC)
     for name, hours, outcome in (
         ("open", 5.5, Outcome.LEFT_INCOMPLETE),
+        ("open", 1, Outcome.REFUSED),
         ("old", 30, Outcome.LEFT_INCOMPLETE),
         ("mended", 2, Outcome.INTERRUPTED),
         ("mended", 1, Outcome.REPLACED),

@@ -4,7 +4,6 @@ from datetime import UTC, datetime, timedelta
 
 import httpx
 import pytest
-from temporalio.client import Client
 
 from replace_etcd.api import answer_routes, tokens
 from replace_etcd.api.site import render
@@ -160,7 +159,10 @@ async def test_running_run_shows_its_progress_and_can_be_aborted(client, api, sc
         ann = await signed_in(api, "ann")
         page = await ann.sees(path, "2 pods are left")
         assert ("Phase 3 of 10: draining" in page.text, page.offers) == (True, {"Abort"})
+        script.block("uncordon_node")
         await ann.press(page, "Abort", comment="wrong cluster")
+        assert "aborted by ann: wrong cluster" in (await ann.sees(path, "stop requested")).text
+        script.release("uncordon_node")
         assert (await ann.sees(path, "Ended")).offers == set()
         assert "by ann: wrong cluster" in (await standing(api, id_of(path), outcome="cancelled"))["reason"]
 
@@ -194,7 +196,7 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
             script.inputs["preflight"]
             | {
                 "failed_replica": "kube-etcd-1",
-                "node": "node-2",
+                "node": None,
                 "requested_by": "bob",
                 "incident": "INC-77",
                 "new_volume": True,
@@ -238,6 +240,7 @@ async def test_recovery_is_approved_with_the_typed_name(client, api, script, use
         page = await bob.open(path)
         for words in (f"the recovery of {user_cluster}", "the last writes may be missing", "--confirm NAME"):
             assert words in page.text
+        await bob.sees(path, "kube-etcd-2, revision 512: the newest data")
         assert 'name="confirm"' in page.response.text
         assert [(await bob.press(page, "Approve", confirm=name)).status for name in ("", "etcd")] == [
             409,
@@ -250,9 +253,7 @@ async def test_recovery_is_approved_with_the_typed_name(client, api, script, use
 
 
 @pytest.mark.needs("minutes")
-async def test_whole_node_is_listed_and_approved_by_a_second_person(
-    client: Client, api, script, user_cluster
-):
+async def test_whole_node_is_listed_and_approved_by_a_second_person(client, apis, api, script, user_cluster):
     has_failed(script, f"{user_cluster}-a", f"{user_cluster}-b")
     script.block("drain_node")
     script.block("evict_failed_pod")
@@ -268,6 +269,9 @@ async def test_whole_node_is_listed_and_approved_by_a_second_person(
         page = await bob.sees(path, "2 failed replicas of node-2 waiting for approval")
         assert f"replace {user_cluster}-b/kube-etcd-1 on node-2" in page.text
         assert (await ann.press(await ann.open(path), "Approve")).status == 403
+        assert (await apis.one(audit="").post(f"/v1{path}/approve")).status_code == 403, (
+            "also without the audit"
+        )
         await bob.press(page, "Approve")
         running = await bob.sees(path, f"replace-etcd.{user_cluster}-a")
         assert running.offers == set()

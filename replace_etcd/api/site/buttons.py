@@ -37,6 +37,8 @@ KINDS = {
     "resolve abandon": Kind("Abandon", OPERATORS, fold="Abandon the run"),
     "abort": Kind("Abort", OPERATORS, fold="Abort the run"),
 }
+# The run may pass that point while the page is read.
+ABORT_MEANS = "before the point of no return, roll back all changes; after it, the run finishes first"
 
 
 @dataclass(frozen=True)
@@ -52,32 +54,28 @@ class Button:
 
 def buttons_of(run: ShownRun, caller: Caller) -> list[Button]:
     """The choices of the open question, and `abort` where it stops the run."""
-    progress = run.progress
-    choices = set(progress.choices)
-    is_past_stopping = run.is_irreversible or progress.phase in (Phase.HELD, Phase.ROLLING_BACK, Phase.DONE)
-    if run.is_live and not (run.is_of_many or progress.outcome or is_past_stopping):
-        choices.add("abort")
+    choices = {*run.progress.choices, *(["abort"] if _offers_abort(run, caller) else [])}
+    return [_button(run, caller, choice) for choice in KINDS if choice in choices]
+
+
+def _offers_abort(run: ShownRun, caller: Caller) -> bool:
+    if run.progress.waiting_for == "approval" and caller.has(*APPROVERS):
+        return False  # this person declines
+    is_too_late = run.is_irreversible or run.progress.phase in (Phase.HELD, Phase.ROLLING_BACK)
+    return run.is_live and not (run.is_of_many or run.progress.outcome or is_too_late)
+
+
+def _button(run: ShownRun, caller: Caller, choice: str) -> Button:
+    kind = KINDS[choice]
     named = (
         run.found.workflow_id,
         recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW,
     )
-    return [
-        Button(
-            choice,
-            kind,
-            answers_of(*named)[choice].meaning,
-            command(choice, *named),
-            _obstacle(run, caller, choice),
-        )
-        for choice, kind in KINDS.items()
-        if choice in choices
-    ]
-
-
-def _obstacle(run: ShownRun, caller: Caller, choice: str) -> str:
-    if choice == "approve" and answer_routes.requested_by(run.found) == caller.name:
-        return "You requested this run, so somebody else has to approve it."
-    return missing_role(caller, *KINDS[choice].roles)
+    meaning = ABORT_MEANS if choice == "abort" else answers_of(*named)[choice].meaning
+    obstacle = missing_role(caller, *kind.roles)
+    if choice == "approve" and run.view.requested_by == caller.name:
+        obstacle = "You requested this run, so somebody else has to approve it."
+    return Button(choice, kind, meaning, command(choice, *named), obstacle)
 
 
 def missing_role(caller: Caller, *roles: Role) -> str:

@@ -21,7 +21,7 @@ from replace_etcd.api.site import render
 from replace_etcd.api.site.shown_run import QUESTIONS, title_of
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
-from replace_etcd.audit.year import BAD
+from replace_etcd.audit.year import BAD, GOOD
 from replace_etcd.models import failed_replicas, recovery
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.phase import Phase
@@ -149,23 +149,23 @@ async def _add_ended(runs: Runs, services: Services) -> None:
 
 
 def _left_to_a_person(store: AuditStore) -> list[Need]:
-    """For each user cluster: its newest run if that ended incomplete, and a newer plan of an alert."""
+    """For each user cluster: an incomplete run that none has continued, and an alert's plan that no run follows."""
     now = render.now()
     needs: list[Need] = []
-    has_run, has_plan = set(), set()
+    has_newer, is_continued = set(), set()
     for view in store.list(Filters(plans=True, since=now - LONGEST_RUN), limit=MOST_ENDED).items:
-        if view.where in has_run:
-            continue
         is_open = view.finished_at is not None and now - view.finished_at < STILL_OPEN
         if not view.dry_run:
-            has_run.add(view.where)
-            if is_open and view.outcome in BAD:
+            if is_open and view.outcome in BAD and view.where not in is_continued:
                 state = view.outcome_in_words.replace("_", " ")
                 needs.append(Need(view.run_id, title_of(view), state, "bad", view.finished_at, view.reason))
-        elif is_open and view.where not in has_plan:
+            if view.outcome in (None, *GOOD, *BAD):
+                is_continued.add(view.where)
+            has_newer.add(view.where)
+        elif is_open and view.where not in has_newer:
             events = store.events_of(view.run_id)
             if _is_of_an_alert(events):
-                has_plan.add(view.where)
+                has_newer.add(view.where)
                 needs += _of_plan(events)
     return needs
 

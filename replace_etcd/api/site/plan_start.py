@@ -1,7 +1,7 @@
 """Starts the replacement that a plan describes.
 
-The plan may be hours old, so the replacement makes a new plan, for the same pod on the same node, and waits until a
-second person has approved that plan. Everybody who presses the button gets the same run.
+The plan may be hours old, so the replacement makes a new plan, for the same pod, and waits until a second person has
+approved that plan. Everybody who presses the button gets the same run.
 """
 
 from __future__ import annotations
@@ -67,6 +67,7 @@ def _request_of(plan: ShownRun) -> ReplacementRequest | None:
     target = plan.plan.target if plan.plan else None
     if plan.view.outcome is not Outcome.PLANNED or target is None or not plan.request:
         return None
-    shown = {"failed_replica": target.replica, "node": target.node, "require_approval": True}
+    # Not the node: a run may move the pod away from a dead node, and would then refuse its own result.
+    shown = {"failed_replica": target.replica, "require_approval": True}
     asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
     return ReplacementRequest.model_validate(asked | shown)

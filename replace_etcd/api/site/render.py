@@ -54,11 +54,15 @@ def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> R
     """The problem as a page if the client has asked for a page, otherwise as JSON."""
     accepts, path = Headers(scope=scope).get("accept", ""), scope["path"]
     if problem.status == HTTPStatus.UNAUTHORIZED and _uses_the_login(path, accepts):
-        query = "" if (wanted := _page_of(scope)) == "/" else f"?{urlencode({'next': wanted})}"
+        query = "" if (wanted := _page_of(scope, problem)) == "/" else f"?{urlencode({'next': wanted})}"
         return RedirectResponse(f"{settings.root}{LOGIN}{query}", HTTPStatus.SEE_OTHER)
     if not (is_page(path) and "text/html" in accepts):
         return problem.response()
-    variables = {"problem": problem, "heading": HTTPStatus(problem.status).phrase, "again": _page_of(scope)}
+    variables = {
+        "problem": problem,
+        "heading": HTTPStatus(problem.status).phrase,
+        "again": _page_of(scope, problem),
+    }
     response = _page(scope, settings, "problem.html", problem.status, variables)
     response.headers.update(problem.headers)
     return response
@@ -70,10 +74,10 @@ def _uses_the_login(path: str, accepts: str) -> bool:
     return path == "/" or (is_browser and is_page(path) and not path.endswith(".csv"))
 
 
-def _page_of(scope: Scope) -> str:
-    """The page that a request asked for, or whose form it has sent."""
+def _page_of(scope: Scope, problem: Problem) -> str:
+    """The page that a request asked for, or whose form it has sent. A restored tab opens a form's address."""
     path = quote(f"/{scope['path'].lstrip('/')}")
-    if scope["method"] != "GET":
+    if scope["method"] != "GET" or problem.status == HTTPStatus.METHOD_NOT_ALLOWED:
         return path.rpartition("/")[0] or "/"
     return f"{path}?{scope['query_string'].decode('latin-1')}" if scope["query_string"] else path
 

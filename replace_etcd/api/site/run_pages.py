@@ -66,7 +66,10 @@ async def _page(
     problem: Problem | None = None,
     comment: str = "",
 ) -> Response:
-    run = await show(services, name)
+    try:
+        run = await show(services, name)
+    except Problem as outage:
+        raise problem or outage from None  # what became of an answer matters more
     return page(
         request,
         "run.html",

@@ -14,14 +14,14 @@ from typing import Any
 from temporalio.client import WorkflowExecutionDescription
 
 from replace_etcd.api import lookup
-from replace_etcd.api.answer_routes import handle_of
+from replace_etcd.api.answer_routes import handle_of, input_of
 from replace_etcd.api.lookup import FoundRun
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import state_of
 from replace_etcd.models import failed_replicas
-from replace_etcd.models.audit import EventKind
+from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Plan
@@ -37,6 +37,7 @@ QUESTIONS = {
     "node": ("waiting for its node", "bad"),
 }
 """The state of a run that waits for this question, and its CSS class."""
+STOPS = (EventKind.ABORTED, EventKind.STOP_REQUESTED)
 REPLACEMENT_PHASES = (
     *(Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING, Phase.REMOVING),
     *(Phase.CLEANING, Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING),
@@ -85,9 +86,21 @@ class ShownRun:
             return self.view.outcome_in_words.replace("_", " "), state_of(self.view)
         if self.progress.waiting_for:
             return QUESTIONS[self.progress.waiting_for]
+        if self.found.is_running and not self.is_live:
+            return "no worker answers", "bad"
         if self.found.is_running:
-            return ("running", "open") if self.is_live else ("no worker answers", "bad")
+            is_stopping = bool(self.answers) and self.answers[-1].kind in STOPS
+            return "stop requested" if is_stopping else "running", "open"
         return ("failed", "bad") if self.view.finished_at else ("no end recorded", "open")
+
+    @property
+    def answers(self) -> list[AuditEvent]:
+        """The answers that the run has accepted, as far as the audit has them."""
+        return (
+            [event for event in self.found.details.events if event.kind in ANSWERS]
+            if self.found.details
+            else []
+        )
 
     @property
     def reason(self) -> str:
@@ -182,7 +195,7 @@ async def _from_temporal(services: Services, found: FoundRun) -> ShownRun:
     if details and details.request:
         shown = _from_audit(found)
     else:
-        request = await _request_of(run, described)
+        request = await input_of(services, found)
         shown = ShownRun(found, _view_of(services, found, described, request), request, _progress_of(None))
     if not found.is_running:
         return await _with_ending(shown, run, described)
@@ -215,15 +228,6 @@ async def _with_ending(
         plan=plan,
         left=tuple(result.left) if result else (),
     )
-
-
-async def _request_of(run: replacements.Handle, described: WorkflowExecutionDescription) -> dict[str, Any]:
-    """The input of a run that the audit lacks; empty if it is no JSON object."""
-    async for event in run.fetch_history_events(page_size=1):
-        payloads = event.workflow_execution_started_event_attributes.input.payloads[:1]
-        given = await described.data_converter.decode(payloads)
-        return given[0] if given and isinstance(given[0], dict) else {}
-    return {}
 
 
 def _view_of(
