@@ -17,6 +17,7 @@ from tests.support.addresses import refused_address
 from tests.support.api import Api, standing, working
 from tests.support.audit_store import Run
 from tests.support.site import DIAGNOSIS, awaiting_approval, script, signed_in, started
+from tests.support.waiting import until
 from tests.support.whole_node import etcd
 
 __all__ = ["script"]
@@ -97,9 +98,12 @@ async def test_first_page_does_not_wait_for_a_slow_survey(client, api, script, m
     async with working(client, script):
         ann = await signed_in(api, "ann")
         monkeypatch.setattr(health, "REUSE_ERROR_SECONDS", 0)  # the worker may not be polling yet
-        await ann.sees("/", "the survey is running")
-        while not begun.is_set():
-            await ann.open("/")
+
+        async def is_shown_meanwhile():
+            return (await ann.open("/")).status == 200 and begun.is_set()
+
+        await until(is_shown_meanwhile)
+        assert "Not known" in (await ann.open("/")).text
         script.release("survey_etcd")
         await ann.sees("/", "None of 9 etcd clusters")
 

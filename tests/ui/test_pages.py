@@ -39,7 +39,7 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
     path = await awaiting_approval(api, longest, incident="z" * 80)
     for width, tallest in ((PHONE, 2 * 844), (DESKTOP, 1000)):
         page, errors = await window(browser, width), []
-        page.on("pageerror", errors.append)
+        page.on("pageerror", lambda error, errors=errors: errors.append(error.message))
         page.on("console", lambda message, errors=errors: errors.append(message.text))
         await follow(page, f"{site}/", api.secrets["bob"])
         await expect(page.get_by_role("heading")).to_have_text(
@@ -103,6 +103,20 @@ async def test_page_says_when_it_is_out_of_date(browser, site, api, user_cluster
     await expect(page.get_by_role("alert")).to_be_hidden()
     await page.context.clear_cookies()
     await expect(page.get_by_role("alert")).to_contain_text("you are signed out")
+    await expect(page.get_by_label("Comment")).to_have_value("kept")
+
+
+@pytest.mark.needs("time")
+async def test_comment_of_a_rejected_answer_outlasts_the_refresh(browser, site, api, script, user_cluster):
+    script.fail("add_member")
+    path = await started(api, user_cluster, {"waiting_for": "resolve"})
+    page = await window(browser, PHONE)
+    await follow(page, f"{site}{path}", api.secrets["bob"])
+    await page.get_by_label("Comment").fill("kept")
+    await page.locator("[name=question]").evaluate("field => field.value = 'an older one'")
+    await press(page, "Retry")
+    await expect(page.get_by_role("alert")).to_contain_text("the run has moved on")
+    await expect(page.get_by_label("Comment")).to_have_attribute("value", "")  # the form is replaced
     await expect(page.get_by_label("Comment")).to_have_value("kept")
 
 

@@ -2,7 +2,7 @@
 // untouched for as long as its question is open.
 const regions = (page) => [...page.querySelectorAll("[data-region]")];
 const served = new Map(regions(document).map((region) => [region.id, region.innerHTML]));
-const drafts = new Map();
+const drafts = new Map([...document.querySelectorAll("[data-draft]")].map((field) => [field.dataset.draft, field.value]));
 const stale = document.getElementById("stale");
 let source = document.getElementById("refresh").dataset;
 let isSent = false;
