@@ -37,8 +37,8 @@ async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
     client, api, script, user_cluster
 ):
     script.answers["survey_etcd"] = SurveyResult(etcds=[etcd(f"{user_cluster}-b")], seen=9)
+    script.store.append(Run(user_cluster=f"{user_cluster}-c").whole())
     async with working(client, script):
-        await started(api, f"{user_cluster}-c", {"running": False})
         path = await awaiting_approval(api, user_cluster)
         bob = await signed_in(api, "bob")
         await bob.sees("/", "1 of 9 etcd clusters")

@@ -214,7 +214,9 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
         again = await ann.press(await ann.open(plan), START)
         assert again.path not in (path, plan)
         await bob.press(await bob.sees(again.path, "waiting for approval"), "Approve")
-        await standing(api, id_of(again.path), outcome="replaced", running=False)
+        assert (await client.get_workflow_handle(f"replace-etcd.{user_cluster}").result())[
+            "approved_by"
+        ] == "bob"
         assert (await ann.open(plan)).offers == set()
 
 

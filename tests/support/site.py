@@ -17,8 +17,9 @@ from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import SurveyResult
-from tests.support.api import Api, eventually, standing
+from tests.support.api import Api, standing
 from tests.support.script import PLAN, TARGET, Script
+from tests.support.waiting import until
 
 BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8", "Sec-Fetch-Site": "same-origin"}
 DIAGNOSIS = "kube-etcd-1 crashes: its write-ahead log is damaged. A replacement cures this."
@@ -61,11 +62,11 @@ def script(tmp_path, monkeypatch) -> Iterator[AuditedScript]:
     store.close()
 
 
-async def started(api: Api, user_cluster: str, until: dict, route: str = "replacements", **fields) -> str:
+async def started(api: Api, user_cluster: str, state: dict, route: str = "replacements", **fields) -> str:
     """Let ann start a run, and return the path of its page once its state is as wanted."""
     answer = await api.post(f"/v1/{route}", {"user_cluster": user_cluster, **fields})
     assert answer.status_code == 202, answer.text
-    await standing(api, answer.json()["id"], **until)
+    await standing(api, answer.json()["id"], **state)
     return f"/replacements/{answer.json()['id']}"
 
 
@@ -140,14 +141,15 @@ class Visitor:
         """Reload a page until it has these words."""
         seen = []
 
-        async def look():
+        async def has_them():
             seen.append(await self.open(path))
-            return seen[-1] if words in seen[-1].text else None
+            return words in seen[-1].text
 
         try:
-            return await eventually(look)
+            await until(has_them, within=120)
         except TimeoutError:
             raise AssertionError(f"{words!r} is not in: {seen[-1].text}") from None
+        return seen[-1]
 
     async def press(self, page: Shown, label: str, headers: dict | None = None, **typed: str) -> Shown:
         """Send the form of a button, even if the button is disabled."""

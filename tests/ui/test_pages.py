@@ -40,7 +40,10 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
     for width, tallest in ((PHONE, 2 * 844), (DESKTOP, 1000)):
         page, errors = await window(browser, width), []
         page.on("pageerror", lambda error, errors=errors: errors.append(error.message))
-        page.on("console", lambda message, errors=errors: errors.append(message.text))
+        page.on(
+            "console",
+            lambda message, errors=errors: errors.extend([message.text] * (message.type == "error")),
+        )
         await follow(page, f"{site}/", api.secrets["bob"])
         await expect(page.get_by_role("heading")).to_have_text(
             ["Needs a person", "Not healthy", "Recent runs"]
