@@ -242,7 +242,7 @@ async def test_recovery_is_approved_with_the_typed_name(client, api, script, use
         page = await bob.open(path)
         for words in (f"the recovery of {user_cluster}", "the last writes may be missing", "--confirm NAME"):
             assert words in page.text
-        await bob.sees(path, "kube-etcd-2, revision 512: the newest data")
+        assert "restore kube-etcd-2 (revision 512" in page.text
         assert 'name="confirm"' in page.response.text
         assert [(await bob.press(page, "Approve", confirm=name)).status for name in ("", "etcd")] == [
             409,

@@ -63,7 +63,7 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
             await height_of(page)
         await press(page, "Sign out")
         await page.goto(f"{site}{path}")
-        await expect(page.get_by_label("Your token")).to_be_visible()
+        await expect(page.locator("input:visible")).to_have_accessible_name("Your token")
         assert errors == []
 
 
