@@ -19,6 +19,7 @@ from workflows.recovery.run import Run
 with workflow.unsafe.imports_passed_through():
     from activities.recovery_plan import RecoveryPlanActivities as Planning
     from activities.recovery_record import RecoveryRecordActivities as Record
+    from replace_etcd.errors import FINAL, NoProgress
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -50,6 +51,8 @@ class RecoverEtcd(TakesAnswers):
 
     def __init__(self) -> None:
         self._run = Run()
+        # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back.
+        self._run.steps.final_errors = [*FINAL, NoProgress.type_name]
         super().__init__(self._run.questions, self._run.report.rejections)
 
     @workflow.run

@@ -5,6 +5,7 @@ import uuid
 
 import pytest
 from temporalio.client import WorkflowFailureError
+from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.addition import Addition
 from replace_etcd.models.phase import Phase
@@ -61,7 +62,7 @@ async def test_the_members_join_one_at_a_time_and_nothing_is_restored(scripted, 
 
 async def test_a_failure_rolls_back_what_was_begun(scripted, script):
     for step, undone in {"confirm_departed_data": END, "promote_learner": ["remove_learner", *END]}.items():
-        script.fail(step)
+        script.always = {step: ApplicationError("no progress", type="NoProgress")}  # and no retry follows
         result = await ended(scripted)
         assert (result.outcome, script.calls) == (Outcome.ROLLED_BACK, [*ALL[: ALL.index(step) + 1], *undone])
 

@@ -49,6 +49,8 @@ class Steps:
         """The names of the compensations that a rollback has to run."""
         self.covers_earlier_runs = False
         """Whether `to_undo` also covers the changes of earlier runs."""
+        self.final_errors = FINAL
+        """The errors that are not retried before the point of no return."""
         self.target: ReplacementTarget  # bound before the first step that changes anything
         self._changed = changed
         self._noted = noted
@@ -218,7 +220,7 @@ class Steps:
 
     async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
         self._raise_if_stopped()
-        final = ALWAYS_FINAL if self.member_removal.may_be_applied else FINAL
+        final = ALWAYS_FINAL if self.member_removal.may_be_applied else self.final_errors
         result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
         self._raise_if_stopped()
         return result
