@@ -66,7 +66,11 @@ async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_
 @carries_out("activities.recovery_departed._restore_strategy")
 async def test_a_rollout_that_stands_does_not_restart_the_last_member(product):
     """The rollout waits for the last pod, and would go on as soon as that pod is Ready. The claims are exclusive."""
-    chart = await left_by_the_hook(product, access_mode="ReadWriteOncePod")
+
+    def exclusive(spec):
+        spec["volumeClaimTemplates"][0]["spec"]["accessModes"] = ["ReadWriteOncePod"]
+
+    chart = await left_by_the_hook(product, edit=exclusive)
     readiness = {"exec": {"command": ["etcdctl", "get", "key"]}, "periodSeconds": 1, "timeoutSeconds": 5}
     change = [{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe", "value": readiness}]
     await chart.kubectl("patch", "statefulset", "vault", "--type=json", "-p", json.dumps(change))
