@@ -19,7 +19,7 @@ from replace_etcd.recovery.opened_copy import OpenedCopy, new_directory, opened
 from replace_etcd.recovery.pod import SHELL
 from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot.file import DIGEST, SECTOR
+from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
 
 CHUNK_BYTES = 2**18
 PROBE_SECONDS, SAVE_SECONDS = 5, 600
@@ -61,6 +61,11 @@ class Reader:
     async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:
         """Read a snapshot file of the worker, in any member's Pod. A database file without a checksum is accepted."""
         directory, has_checksum = new_directory(), size % SECTOR == DIGEST
+        # A truncated snapshot has lost its checksum, too. etcd may start on it, and then hangs in `snapshot save`.
+        if size < (whole := await asyncio.to_thread(_whole_size, path)):
+            return Candidate(
+                name=THE_FILE, problem=f"{path} is truncated: it has {size} of at least {whole} bytes"
+            )
         await volume.must_have_room(SCRATCH, 3 * size + WAL_BYTES)
         await volume.upload(f"{directory}.db", size, chunks_of(path))
         try:
@@ -118,6 +123,11 @@ class Reader:
 def _contents(copy: OpenedCopy) -> dict[str, object]:
     own_entries = max(0, copy.status.raft_applied_index - copy.commit_index)
     return {"revision": copy.status.revision, "own_entries": own_entries}
+
+
+def _whole_size(path: Path) -> int:
+    with path.open("rb") as file:
+        return size_of_database(file.read(CHUNK_BYTES))
 
 
 def file_of(settings: Settings, name: str) -> tuple[Path, int]:

@@ -8,13 +8,28 @@ https://github.com/etcd-io/etcd/blob/release-3.5/etcdutl/snapshot/v3_snapshot.go
 import hashlib
 import json
 import re
+import struct
 
 from replace_etcd.models import Message
 
 SECTOR = 512
 DIGEST = hashlib.sha256().digest_size
 MARGIN = 64 * 2**20
+_META = struct.Struct("<16xI4xI28xQ")
+"""Each of bbolt's first two pages: its magic number, the size of a page, and the number of pages."""
+_MAGIC = 0xED0CDAED
 _FREE = re.compile(r"\s\d+\s+\d+\s+(?P<free>\d+)\s+(?:\d+%|-)\s")
+
+
+def size_of_database(beginning: bytes) -> int:
+    """Return the least size of a database that begins with these bytes; 0 if they are not those of a database."""
+    magic, page_size, pages = _META.unpack_from(beginning.ljust(_META.size))
+    if magic != _MAGIC:
+        return 0
+    magic, _, other = _META.unpack_from(
+        beginning[page_size:].ljust(_META.size)
+    )  # either may be the newer one
+    return int(page_size * max(pages, other if magic == _MAGIC else 0))
 
 
 class SnapshotStatus(Message):

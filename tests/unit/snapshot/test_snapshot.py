@@ -18,6 +18,7 @@ from replace_etcd.snapshot.file import (
     TrailingChecksum,
     free_bytes,
     parse_snapshot_status,
+    size_of_database,
     space_needed,
 )
 from replace_etcd.snapshot.on_worker import (
@@ -212,3 +213,10 @@ def test_only_partial_files_of_this_run_are_removed(tmp_path: Path) -> None:
         (folder / name).touch()
     folder_for(tmp_path, "u", "12345678")
     assert sorted(path.name for path in folder.iterdir()) == sorted(names[1:])
+
+
+@pytest.mark.parametrize("counts", [(37, 5), (5, 37)])
+def test_either_meta_page_gives_the_size_of_a_truncated_database(counts: tuple[int, int]) -> None:
+    header = bytes(16) + bytes.fromhex("edda0ced 02000000 00100000") + bytes(28)
+    pages = b"".join((header + count.to_bytes(8, "little")).ljust(4096, b"\0") for count in counts)
+    assert (size_of_database(pages), size_of_database(b"no database")) == (37 * 4096, 0)
