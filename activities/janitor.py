@@ -1,4 +1,4 @@
-"""The janitor's steps: find the records of interrupted replacements, and take them over.
+"""The janitor's steps: find the records of interrupted replacements and recoveries, and take them over.
 
 A terminated workflow runs no compensation, and a Temporal server that lost its database does not know the workflow at
 all. In both cases the record (a ConfigMap) remains, and names its Temporal cluster and its run. A record is taken over
@@ -19,20 +19,24 @@ from replace_etcd.models.janitor import (
     JanitorAction,
     ProtectInput,
     RecordsFound,
+    RecoveryTakenOver,
     Restored,
     Search,
     TakenOver,
     TakeOverInput,
 )
-from replace_etcd.models.phase import Phase
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.record import Record
+from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
 from replace_etcd.record.node_holders import release_from_gone_holders
 from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_lease_end
+from replace_etcd.record.unfinished_recovery import STATES, how_to_continue
+from replace_etcd.recovery import for_recovery
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
@@ -64,6 +68,8 @@ class JanitorActivities:
         gone: no record may be left that leads to such a node.
         """
         records = [await self._classify(found) for found in await self._records(search)]
+        if search.with_recoveries:
+            records += await self._of_recoveries._recoveries(search)
         admin_cluster = self._tools.settings.admin_cluster
         if search.user_cluster is None:
             recorded = {record.run_id for record in records}
@@ -80,18 +86,20 @@ class JanitorActivities:
         Raises `LockLost`, without any change, if another run has taken the record, if the record's run is still open,
         or if the record has an outcome and no person has asked for the takeover.
         """
-        while True:
-            config_map, record = await self._read(input)
-            if record.first_run_id == input.fence.first_run_id:
-                must_not_be_taken_by_hand(record)
-                return await self._taken_over(record)
-            await self._must_be_free(record, input)
-            await wait_for_lease_end(record)
-            taken = self._assign_to_this_run(record, input)
-            data = record_data(self._tools, taken)
-            with suppress(Conflict):  # the last holder has just released the record: read it again
-                await self._tools.cluster.replace(CONFIG_MAP, config_map | {"data": data})
-                return await self._taken_over(taken)
+        return await self._taken_over(await self._take(input))
+
+    @step(attempt=150, total=900, priority=FIRST)
+    async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
+        """Like `take_over_record`, for the record of a recovery."""
+        record = await self._of_recoveries._take(input)
+        target, note = record.recovery, ""
+        assert target is not None  # noqa: S101 - the search has returned only such records
+        if record.furthest in IRREVERSIBLE:
+            closed = record.model_copy(update={"outcome": Outcome.INTERRUPTED})
+            note = f"{STATES[record.furthest]}; {how_to_continue(target.user_cluster, target.stateful_set, closed)}"
+        return RecoveryTakenOver(
+            target=target, furthest=record.furthest, previous_run_ids=record.previous_run_ids, note=note
+        )
 
     @step(attempt=30, total=60, priority=FIRST)
     async def protect_stuck_replacement(self, input: ProtectInput) -> StepResult:
@@ -115,6 +123,33 @@ class JanitorActivities:
         with suppress(Conflict):  # somebody else has just created it
             await self._tools.cluster.create(PDB, manifest, input.user_cluster)
         return StepResult(note=f"PodDisruptionBudget {name} was created again")
+
+    @property
+    def _of_recoveries(self) -> "JanitorActivities":
+        return JanitorActivities(for_recovery(self._tools))
+
+    async def _recoveries(self, search: Search) -> list[Restored]:
+        """The permissions for a recovery are optional, and a worker without them has run no recovery."""
+        namespaces = [] if search.user_cluster else self._tools.settings.namespaces
+        found = []
+        for each in [Search(user_cluster=name) for name in namespaces] or [search]:
+            with suppress(Forbidden):
+                found += await self._records(each)
+        return [await self._classify(each) for each in found]
+
+    async def _take(self, input: TakeOverInput) -> Record:
+        while True:
+            config_map, record = await self._read(input)
+            if record.first_run_id == input.fence.first_run_id:
+                must_not_be_taken_by_hand(record)
+                return record
+            await self._must_be_free(record, input)
+            await wait_for_lease_end(record)
+            taken = self._assign_to_this_run(record, input)
+            data = record_data(self._tools, taken)
+            with suppress(Conflict):  # the last holder has just released the record: read it again
+                await self._tools.cluster.replace(CONFIG_MAP, config_map | {"data": data})
+                return taken
 
     async def _release_nodes(self) -> None:
         """An error is logged, and must not keep the sweep from restoring the records that it has found."""
@@ -162,7 +197,8 @@ class JanitorActivities:
         chain = await self._run_state(record)
         held = f"held by {record.held_by} in local mode" if record.held_by else ""
         idle = datetime.now(UTC) - record.updated_at
-        if chain is not Chain.CLOSED and idle > self._longest_idle(record):
+        # A recovery takes no PodDisruptionBudget away, and writes no phase while it waits for its approval.
+        if chain is not Chain.CLOSED and record.recovery is None and idle > self._longest_idle(record):
             why = (
                 f"{record.workflow_id} has made no progress in phase {record.phase.value} for {_minutes(idle)};"
                 f" its run is {chain.value}{held and f', and {held}'}"
@@ -200,7 +236,8 @@ class JanitorActivities:
             raise LockLost(f"the record now belongs to {record.workflow_id}, run {record.first_run_id}")
         if record.outcome is not None and not input.by_hand:
             raise LockLost(f"the record has an outcome now: {record.outcome.value}")
-        _target_of(record)
+        if record.recovery is None:
+            _target_of(record)
         chain = await self._run_state(record)
         if chain is Chain.CLOSED or (chain is Chain.UNKNOWN and input.by_hand):
             return
@@ -259,6 +296,7 @@ def _found(user_cluster: str, record: Record, verdict: JanitorAction, reason: st
         reason=reason,
         workflow_id=record.interrupted_workflow_id or record.workflow_id,
         run_id=record.interrupted_run_id or record.run_id,
+        action=record.recovery.action if record.recovery else None,
         **fields,
     )
 

@@ -1,7 +1,8 @@
-"""`RestoreInterruptedReplacement`: the janitor, for replacements that were ended from outside.
+"""`RestoreInterruptedReplacement`: the janitor, for replacements and recoveries that were ended from outside.
 
 A terminated workflow runs no compensation. So a Schedule starts this workflow every minute. It reads every record, and
 for each interrupted replacement starts a child workflow that rolls back, or after a removal leaves a safe state.
+`recovery/interrupted.py` has the same for a recovery.
 """
 
 import asyncio
@@ -10,13 +11,14 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, WorkflowAlreadyStartedError
 
-from workflows.engine.activities import start
+from workflows.engine.activities import Activity, ResultT, start
 from workflows.engine.audit import of_interrupted
 from workflows.engine.compensations import Compensations
 from workflows.engine.delivery import hand_over
 from workflows.engine.errors import StepFailed, reason_of
 from workflows.engine.input import accept
 from workflows.engine.steps import Steps
+from workflows.recovery.interrupted import roll_back_or_close
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
@@ -79,15 +81,15 @@ class RestoreInterruptedReplacement:
 
     async def _work(self, request: RestoreRequest) -> RestoreResult:
         name = request.user_cluster
-        found = await start(
-            Janitor.find_interrupted_replacements, Search(user_cluster=name), name or "every record"
-        )
+        # A person takes a recovery over with `recover --take-over`.
+        search = Search(user_cluster=name, with_recoveries=request.take_over is None)
+        found = await start(Janitor.find_interrupted_replacements, search, name or "every record")
         self._records = found.records
         if name is None:
             self._records = [await self._dispatch(record, found.admin_cluster) for record in found.records]
         elif found.records:
             self._set_search_attributes(found.records[0], request)
-            self._records = [await self._restore(found.records[0], request)]
+            self._records = [await self._restore(record, request) for record in found.records]
         self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:
@@ -130,8 +132,16 @@ class RestoreInterruptedReplacement:
         if found.verdict is not JanitorAction.INTERRUPTED and by_hand is None:
             return found
         try:
-            taken = await self._take_over(found, by_hand)
-            reason = await self._compensate(found, taken, by_hand)
+            if found.action:
+                self._steps = Steps(
+                    self._publish
+                )  # the steps so far belong to a replacement in this namespace
+                recovery = await self._take_over(Janitor.take_over_recovery, found, None)
+                ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
+                reason = await roll_back_or_close(self._steps, recovery, ended)
+            else:
+                taken = await self._take_over(Janitor.take_over_record, found, by_hand)
+                reason = await self._compensate(found, taken, by_hand)
         except StepFailed as lost:
             return self._with_result(
                 found, JanitorAction.LOST, f"{lost.why}; this run changes nothing any more"
@@ -139,7 +149,9 @@ class RestoreInterruptedReplacement:
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
         return self._with_result(found, found.verdict, reason, Outcome.INTERRUPTED)
 
-    async def _take_over(self, found: Restored, by_hand: str | None) -> TakenOver:
+    async def _take_over(
+        self, step: Activity[TakeOverInput, ResultT], found: Restored, by_hand: str | None
+    ) -> ResultT:
         info = workflow.info()
         fence = Fence(
             workflow_id=info.workflow_id,
@@ -152,12 +164,10 @@ class RestoreInterruptedReplacement:
             user_cluster=found.user_cluster, fence=fence, from_first_run=found.first_run_id, by_hand=by_hand
         )
         try:
-            return await start(
-                Janitor.take_over_record, input, f"take over the record of {found.workflow_id}"
-            )
+            return await start(step, input, f"take over the record of {found.workflow_id}")
         except ActivityError as error:
             if isinstance(error.cause, ApplicationError) and error.cause.type == "LockLost":
-                raise StepFailed("take_over_record", "LockLost", error.cause.message) from error
+                raise StepFailed(step.__name__, "LockLost", error.cause.message) from error
             raise
 
     async def _compensate(self, found: Restored, taken: TakenOver, by_hand: str | None) -> str:

@@ -13,10 +13,11 @@ from pydantic import Field, model_validator
 from replace_etcd.models import Input, Message, Successor
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
+from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.request import FreeText, Namespace
 from replace_etcd.models.result import Outcome, Step
 from replace_etcd.models.steps import Fence, StepResult
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import IfSet, ReplacementTarget
 
 WORKFLOW_TYPE = "RestoreInterruptedReplacement"
 ID_PREFIX = "restore-etcd."  # followed by the user cluster, so that Temporal refuses a second restoration
@@ -72,6 +73,8 @@ class Restored(Message):
     """The changes that remain in the cluster."""
     steps: list[Step] = []
     reason: str = ""
+    action: IfSet[Action | None] = None
+    """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
 
 
 class RestoreResult(Message):
@@ -84,6 +87,8 @@ class Search(Message):
     """The input of the janitor's search for records: one user cluster, or None for all."""
 
     user_cluster: str | None = None
+    with_recoveries: bool = False
+    """A workflow of an earlier release does not set this, and would take such a record for that of a replacement."""
 
 
 class RecordsFound(StepResult):
@@ -112,6 +117,14 @@ class TakenOver(StepResult, Successor):
     target: ReplacementTarget = Field(alias="pins")
     backup: Backup
     furthest: Phase
+
+
+class RecoveryTakenOver(StepResult):
+    """The same for a recovery. After the switch, `note` has the state of the cluster and the command that continues."""
+
+    target: RecoveryTarget
+    furthest: Phase
+    previous_run_ids: list[str]
 
 
 class ProtectInput(Message):

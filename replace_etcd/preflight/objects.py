@@ -7,7 +7,7 @@ from replace_etcd.diagnosis.judge import recover_instead
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
-from replace_etcd.kubernetes.edits.scale import size_of
+from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, stateful_set_name
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.ordinals import first_pod
@@ -49,6 +49,7 @@ from replace_etcd.preflight.stateful_set.etcd_start import check_etcd_start
 from replace_etcd.preflight.stateful_set.field_managers import check_managers
 from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.preflight.stateful_set.versions import check_versions
+from replace_etcd.record.unfinished_recovery import unfinished_recovery
 
 OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
 
@@ -80,6 +81,11 @@ async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> No
     """
     findings, stateful_set = state.findings, state.stateful_set
     if refuse_if_others_replace(state, stateful_set):
+        return
+    if (with_pods or is_stopped_by_recovery(stateful_set)) and (
+        recovery := await unfinished_recovery(state.tools, stateful_set)
+    ):
+        findings.refuse("StatefulSet", recovery.evidence, recovery.way_out, fatal=True)
         return
     if why := too_few(stateful_set["spec"]["replicas"]):
         await _refuse_too_few(state, why)
@@ -119,15 +125,6 @@ def _settle_checks_of_vendor(state: PreflightState) -> None:
 async def _refuse_too_few(state: PreflightState, why: str) -> None:
     """Refuse a StatefulSet with too few replicas. If it was scaled down, the remedy is to scale it up again."""
     name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
-    if size_of(state.stateful_set) != replicas:
-        evidence = f"a recovery has stopped {state.namespace}/{name}"
-        sentence = (
-            "do not scale it up, because its volumes may belong to different clusters; finish the recovery"
-        )
-        state.findings.refuse(
-            "StatefulSet", evidence, recover_instead(state.stateful_set, sentence), fatal=True
-        )
-        return
     claims = await _claims_without_pod(state)
     if not claims:
         state.findings.refuse(

@@ -91,6 +91,8 @@ async def _survey(tools: Toolbox, namespace: str | None) -> DirectSurvey:
 
 
 def _state(found: ExaminedEtcd) -> State:
+    if found.recovery:
+        return State.UNHEALTHY
     if not found.surveyed.members:
         return State.STOPPED
     if found.evidence is None or found.diagnosis is None or found.diagnosis.cure is Cure.UNKNOWN:
@@ -105,7 +107,9 @@ def _state(found: ExaminedEtcd) -> State:
 async def _diagnosed(tools: Toolbox, found: ExaminedEtcd, *, has_neighbours: bool) -> DiagnosedEtcd:
     surveyed, state, step = found.surveyed, _state(found), None
     statuses = found.evidence.statuses if found.evidence else {}
-    if state in (State.UNHEALTHY, State.UNKNOWN):
+    if found.recovery:
+        step = found.recovery.way_out
+    elif state in (State.UNHEALTHY, State.UNKNOWN):
         step = next_step(found, await _record(tools, found), has_neighbours=has_neighbours)
         step = step.model_copy(update={"sentence": _for_a_person(step.sentence)})
     return DiagnosedEtcd(
@@ -121,6 +125,8 @@ async def _diagnosed(tools: Toolbox, found: ExaminedEtcd, *, has_neighbours: boo
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:
+    if found.recovery:
+        return f"{found.recovery.evidence[0].upper()}{found.recovery.evidence[1:]}."
     if state is State.STOPPED:
         return "The StatefulSet is scaled to 0."
     if found.evidence is None or found.diagnosis is None:

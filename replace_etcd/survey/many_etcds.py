@@ -20,6 +20,7 @@ from replace_etcd.errors import ClusterError, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, answer_of
 from replace_etcd.etcd.etcdctl import MemberStatus, alarms_in
+from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
@@ -31,6 +32,7 @@ from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, Survey
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.preflight.credentials.access_search import NO_ENV, AccessSearch
 from replace_etcd.preflight.credentials.etcd_access import ReachedBy
+from replace_etcd.record.unfinished_recovery import UnfinishedRecovery, unfinished_recovery
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
 from replace_etcd.survey.conclusions import (
@@ -61,6 +63,7 @@ class ExaminedEtcd:
     diagnosis: EtcdDiagnosis | None
     refusals: list[str]
     """The errors of the queries to Ready pods that could not be asked, and that count as healthy."""
+    recovery: UnfinishedRecovery | None = None
 
 
 class EtcdSurvey:
@@ -96,6 +99,35 @@ class EtcdSurvey:
         self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False, trusts_ready: bool = True
     ) -> ExaminedEtcd:
         """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked in any case."""
+        found = await self._examine_members(
+            etcd, stateful_set, thoroughly=thoroughly, trusts_ready=trusts_ready
+        )
+        # Only the record shows a recovery that has stopped members inside their pods, or has yet to start the clients.
+        may_be_held = thoroughly or found.surveyed.not_healthy or is_stopped_by_recovery(stateful_set)
+        if self._tools is None or not may_be_held:
+            return found
+        recovery = await unfinished_recovery(self._tools, stateful_set)
+        return self._held_by(recovery, found, stateful_set) if recovery else found
+
+    def _held_by(
+        self, recovery: UnfinishedRecovery, found: ExaminedEtcd, stateful_set: Object
+    ) -> ExaminedEtcd:
+        """Replace the diagnosis, whose advice could disturb the recovery, and list the members that it has stopped."""
+        names = pod_names(stateful_set | {"spec": stateful_set["spec"] | {"replicas": size_of(stateful_set)}})
+        members = found.surveyed.members or [member_of(name, None, None) for name in names]
+        has_quorum = found.surveyed.members and found.surveyed.replacement is not Replacement.RESTORE
+        surveyed = SurveyedEtcd(
+            namespace=found.etcd.namespace,
+            name=found.etcd.name,
+            members=members,
+            replacement=Replacement.REFUSED if has_quorum else Replacement.RESTORE,
+            why=f"{recovery.evidence}; {recovery.way_out}",
+        )
+        return replace(found, surveyed=surveyed, recovery=recovery)
+
+    async def _examine_members(
+        self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool, trusts_ready: bool
+    ) -> ExaminedEtcd:
         names = pod_names(stateful_set)
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]

@@ -156,7 +156,7 @@ def _verdicts(checks: list[Check]) -> list[str]:
 def restored_details(records: list[Restored], steps: list[Step], current: str | None) -> str:
     """Render the janitor's page: every record of a replacement that it found, and what it does about each."""
     if not records:
-        return "There is no record of a replacement."
+        return "There is no record of a replacement or a recovery."
     lines = ["| user cluster | replica | phase | verdict | |", "|---|---|---|---|---|"]
     for one in records:
         verdict = f"{one.verdict.value}, **restored**" if one.outcome else one.verdict.value

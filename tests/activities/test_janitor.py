@@ -35,6 +35,7 @@ from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import SETTINGS, ActivityHarness, now
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import RBAC, worker
+from tests.support.scripted_recovery import recovery_record
 from tests.support.stored_record import is_cordoned, read, write
 from tests.support.waiting import until
 
@@ -123,8 +124,32 @@ async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
     )  # until the authorizer has the new rule
     settings = Settings(namespaces=["deleted-with-its-roles", scratch.namespace])
     janitor = Janitor(interrupted, replace(interrupted.tools, cluster=worker, settings=settings))
-    found = await janitor.run(janitor.steps.find_interrupted_replacements, Search())
+    found = await janitor.run(janitor.steps.find_interrupted_replacements, Search(with_recoveries=True))
     assert [record.user_cluster for record in found.records] == [scratch.namespace]
+
+
+async def test_record_of_a_recovery_is_found_and_taken_over_only_once_its_run_is_closed(
+    harness: ActivityHarness,
+) -> None:
+    janitor, namespace = Janitor(harness), harness.target.user_cluster
+    data = recovery_record(Phase.SWITCHING, first_run_id=harness.run_id).to_data()
+    manifest = {"metadata": {"name": "kube-etcd-replacement-recovery"}, "data": data}
+    await harness.cluster.create(CONFIG_MAP, manifest, namespace)
+
+    async def verdicts(**fields: bool) -> list[JanitorAction]:
+        found = await janitor.run(janitor.steps.find_interrupted_replacements, Search(**fields))
+        return [each.verdict for each in found.records if each.user_cluster == namespace]
+
+    harness.runs.states[harness.run_id] = Chain.RUNNING
+    assert await verdicts(with_recoveries=True) == [JanitorAction.RUNNING]
+    with pytest.raises(LockLost):
+        await janitor.run(janitor.steps.take_over_recovery, janitor.input())
+    harness.runs.states[harness.run_id] = Chain.CLOSED
+    assert (await verdicts(with_recoveries=True), await verdicts()) == ([JanitorAction.INTERRUPTED], [])
+    taken = await janitor.run(janitor.steps.take_over_recovery, janitor.input())
+    assert taken.note.endswith(
+        "finish it: replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd"
+    )
 
 
 @pytest.mark.parametrize(

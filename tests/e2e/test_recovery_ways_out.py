@@ -1,14 +1,18 @@
 """The commands that lead to a recovery, and those that a refused recovery prints, are carried out."""
 
 import asyncio
+import json
 import shlex
 
 import pytest
 
 from lab.binaries import temporal_program
 from replace_etcd.models.result import Outcome, ReplacementResult
+from tests.support.faults.proxy import Held, Rule, on
+from tests.support.janitor import restore
 from tests.support.meddling import asked, etcd_35, into_the_window, let_it_start, nothing_left
-from tests.support.product import NAMESPACE, product_in_lab
+from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, product_in_lab
+from tests.support.recovery import approve, next_question, start_recovery, workloads
 from tests.support.way_out import carries_out, check_of, paste
 
 pytestmark = pytest.mark.needs("namespaces", "kubernetes", "etcd-3.5", "time")
@@ -64,3 +68,31 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
         await let_it_start(product)
         await typed(product, start, "--watch")
         await nothing_left(product)
+
+
+@carries_out("record.unfinished_recovery.how_to_continue")
+async def test_the_command_of_diagnose_finishes_a_recovery_that_was_terminated_in_the_switch(tmp_path):
+    settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path), "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
+    async with product_behind_proxy(tmp_path, **settings) as product:
+        before, held = await workloads(product), Held()
+        assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
+        for replica in ("kube-etcd-0", "kube-etcd-1"):
+            await product.lab.destroy(replica, "corrupt-wal")
+        product.set_proxy_rules(Rule(on(path="exchanged"), held))
+        run = await start_recovery(product)
+        await next_question(product, run)
+        await approve(run, "kube-etcd")
+        await asyncio.wait_for(held.arrived.wait(), WITHIN)
+        await run.terminate("by mistake")
+        held.lose()
+
+        told = await restore(product.client)
+        code, output, _ = await product.run_cli("diagnose", "--json")
+        (etcd,) = [each for each in json.loads(output)["etcds"] if each["namespace"] == NAMESPACE]
+        assert (code, "only some volumes may have been switched" in etcd["summary"]) == (1, True), output
+        (refusal,) = (await product.result(await product.start(dry_run=True))).plan.refusals
+        (command,) = etcd["next"]["commands"]
+        assert (refusal.commands, told.reason.endswith(command)) == ([command], True), told.reason
+        await typed(product, command, "--confirm=kube-etcd", "--watch")
+        assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
+        assert await workloads(product) == before

@@ -9,7 +9,13 @@ DECLARED: dict[str, StepOptions] = {
     for name in dir(kind)
     if hasattr(getattr(kind, name), "step_options")
 }
-OF_RECOVERY = {name for kind in worker.STEPS if kind.__name__.startswith("Recovery") for name in dir(kind)}
+OF_RECOVERY = {"take_over_recovery"} | {
+    name
+    for kind in worker.STEPS
+    if kind.__name__.startswith("Recovery")
+    for name in DECLARED
+    if hasattr(kind, name)
+}
 WAITS = {name for name, options in DECLARED.items() if options.waits}
 COMPENSATIONS = {name for name, options in DECLARED.items() if options.total is None and not options.limit}
 """The activities that only roll back or close a run."""

@@ -17,6 +17,7 @@ from replace_etcd.models.recovery_steps import TargetUpdated, Verified
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, PreflightResult
 from replace_etcd.temporal import replacements
+from tests.support.records import record
 from tests.support.script import PLAN, VOTERS
 
 PODS = [f"kube-etcd-{n}" for n in range(3)]
@@ -29,8 +30,7 @@ SNAPSHOT = Snapshot(host="worker-1", path="/snapshots/recovery.db", size=1, sha2
 DELETE = "replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd --delete-old-data"
 
 
-def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=None):
-    """Add a recovery's results to a script. `resume` is the phase that an unfinished run has reached."""
+def _planned(action, *, lost_node=False):
     members = [
         RecoveryMember(
             pod=pod, name=pod, peer_url=f"https://{pod}:2380", volume=Claim(name=f"data-{pod}"), data_path="."
@@ -41,7 +41,7 @@ def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=No
         members[0] = members[0].model_copy(
             update={"needs_volume": True, "lost_node": LostNode(name="node-1")}
         )
-    planned = RecoveryTarget(
+    return RecoveryTarget(
         user_cluster="user-cluster-1",
         stateful_set="kube-etcd",
         stateful_set_uid="uid-sts",
@@ -52,6 +52,20 @@ def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=No
         clients=[Client(kind="StatefulSet", namespace="user-cluster-1", name="kube-apiserver", replicas=3)],
         token="token",
     )
+
+
+def recovery_record(phase, action=Action.RESTORE, stateful_set="kube-etcd", **changes):
+    """Return the record of a recovery that has reached this phase."""
+    target = _planned(action).model_copy(
+        update={"stateful_set": stateful_set, "snapshot_path": SNAPSHOT.path}
+    )
+    own = {"workflow_id": "recover-etcd.user-cluster-1", "replica": stateful_set, "recovery": target}
+    return record(phase, target=None, backup=None, **own | changes)
+
+
+def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=None):
+    """Add a recovery's results to a script. `resume` is the phase that an unfinished run has reached."""
+    planned = _planned(action, lost_node=lost_node)
     examined = planned.model_copy(
         update={"candidates": [*DAMAGED, SOURCE], "source": SOURCE, "revision_bump": 10**9}
     )

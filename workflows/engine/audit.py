@@ -224,7 +224,7 @@ def of_interrupted(restored: Restored) -> tuple[list[AuditEvent], list[Notice]]:
             kind=kind,
             at=now,
             user_cluster=restored.user_cluster,
-            replica=restored.replica,
+            replica=None if restored.action else restored.replica,
             outcome=outcome,
             data=data | {"by": f"{info.workflow_id}, run {info.run_id}"},
         )
@@ -242,7 +242,8 @@ def of_interrupted(restored: Restored) -> tuple[list[AuditEvent], list[Notice]]:
         workflow_id=restored.workflow_id,
         run_id=restored.run_id,
         user_cluster=restored.user_cluster,
-        replica=restored.replica,
+        replica=None if restored.action else restored.replica,
         reason=restored.reason,
+        action=restored.action or "",
     )
     return [*events, end], [notice]

@@ -17,6 +17,11 @@ def size_of(workload: Object) -> int:
     return int(workload["spec"].get("replicas", 1) or _annotations(workload).get(REPLICAS, 0))
 
 
+def is_stopped_by_recovery(workload: Object) -> bool:
+    """Whether a recovery has stopped the workload and not started it again, even if somebody else has scaled it up."""
+    return REPLICAS in _annotations(workload)
+
+
 def scaled_to_zero(workload: Object | None) -> Patch:
     """Return the patch that stops the workload; empty if it has no replicas."""
     if workload is None or not workload["spec"].get("replicas", 1):

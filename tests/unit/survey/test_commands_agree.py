@@ -17,15 +17,20 @@ from activities.doctor import DoctorActivities
 from activities.etcd_health import SurveyActivities
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, USER_CLUSTER, CommandResult, Kind, Object
 from replace_etcd.kubernetes.shapes.known_shapes import SHAPES
+from replace_etcd.models.diagnosed import State
 from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.recovery import Action
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
 from replace_etcd.preflight.objects import check_admin_cluster, check_objects
 from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.survey import direct
 from tests.support import stateful_sets as sets
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.scripted_recovery import recovery_record
 
 # The record has one name for every product, because the janitor and the worker's role find it by that name.
 OF_GKE = re.compile(
@@ -209,11 +214,69 @@ async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str
     assert product == "kubeception" or not OF_GKE.findall(repr(found))
 
 
-async def test_plan_does_not_advise_scaling_up_what_a_recovery_has_stopped() -> None:
-    made = copy.deepcopy(next(iter(ACCEPTED.values())))
-    made["spec"]["replicas"] = 0
+@pytest.mark.parametrize(
+    ("replicas", "phase", "action", "words"),
+    [
+        (
+            0,
+            Phase.STOPPING,
+            Action.RESTORE,
+            "phase stopping, and last wrote its record at 2026-07-01 12:00:30",
+        ),
+        (0, Phase.SWITCHING, Action.RESTORE, "only some volumes may have been switched"),
+        (
+            3,
+            Phase.SWITCHING,
+            Action.UNDO,
+            "only some volumes may have been switched",
+        ),  # scaled up by a person
+        (0, Phase.STARTING, Action.RESTORE, "every volume is switched"),
+        (0, None, Action.RESTORE, "cannot be read"),
+    ],
+)
+async def test_all_commands_name_the_recovery_that_holds_an_etcd(replicas, phase, action, words) -> None:
+    made = copy.deepcopy(sets.KUBECEPTION)
+    made["spec"]["replicas"] = replicas
     made["metadata"]["annotations"] = {"replace-etcd/replicas-before-restore": "3"}
-    assert "a recovery has stopped" in evidence((await answers_of(AdminCluster(made))).plan, Verdict.REFUSE)
+    cluster = with_recovery(made, phase, action)
+    command = "replace-etcd recover --user-cluster tenant --stateful-set kube-etcd"
+    command += " --undo" * (action is Action.UNDO)
+    found = await answers_of(cluster)
+    (refusal,) = [check for check in found.plan if check.verdict is Verdict.REFUSE]
+    assert (words in refusal.evidence, refusal.commands) == (True, [command])
+    for survey in found.surveys:
+        assert (words in survey.why, survey.why.endswith(command), len(survey.members)) == (True, True, 3)
+    for namespace in (None, "tenant"):
+        (etcd,) = (await direct._survey(cluster.tools(), namespace)).result.etcds
+        assert (etcd.state, words in etcd.summary, etcd.next.commands) == (State.UNHEALTHY, True, [command])
+        assert "do not scale kube-etcd yourself" in etcd.next.sentence
+
+
+@pytest.mark.parametrize(
+    ("phase", "name", "is_named"),
+    [
+        (Phase.VERIFYING, "kube-etcd", True),
+        (Phase.VERIFYING, "other", False),
+        (Phase.EXAMINING, "kube-etcd", False),
+    ],
+)
+async def test_the_record_alone_shows_a_recovery_of_this_etcd_that_has_stopped_something(
+    phase, name, is_named
+):
+    cluster = with_recovery(sets.KUBECEPTION, phase, Action.RESTORE, name)
+    found = await answers_of(cluster)
+    for said in (*(each.why for each in found.surveys), evidence(found.plan, Verdict.REFUSE)):
+        assert ("a recovery holds" in said) is is_named
+    (etcd,) = (await direct._survey(cluster.tools(), None)).result.etcds
+    assert ("the clients are stopped" in etcd.summary) is is_named
+
+
+def with_recovery(made: Object, phase: Phase | None, action: Action, name: str = "kube-etcd") -> AdminCluster:
+    cluster = AdminCluster(made)
+    if phase:
+        data = recovery_record(phase, action, name).to_data()
+        cluster.objects[CONFIG_MAP.plural, "kube-etcd-replacement-recovery"] = {"data": data}
+    return cluster
 
 
 def changed(made: Object, volume: Object | None = None, **pod_spec: Any) -> Object:

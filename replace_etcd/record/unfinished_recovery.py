@@ -1,0 +1,74 @@
+"""Says how far an unfinished recovery has come, and how to continue it: for the survey, the preflight and the janitor.
+
+Its etcd may look merely scaled to 0. Scaled up with only some volumes switched, it would run as two clusters.
+"""
+
+from dataclasses import dataclass
+
+from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import RECORD_SUFFIX, Action
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.toolbox import Toolbox
+
+STATES = {
+    Phase.STOPPING: "every volume still has its former data, and the members and their clients may be stopped",
+    Phase.ADDING_MEMBERS: "nothing is restored, and the pods of the members that have left may be kept stopped",
+    Phase.SWITCHING: "only some volumes may have been switched, and the clients are stopped",
+    Phase.STARTING: "every volume is switched, and the clients are stopped",
+    Phase.VERIFYING: "every volume is switched, and the clients are stopped until etcd is verified",
+    Phase.RESTORING: "every volume is switched, and the clients may still be stopped",
+}
+"""The state of the cluster by the furthest phase. Before these phases a recovery has stopped nothing."""
+
+
+@dataclass(frozen=True)
+class UnfinishedRecovery:
+    """A recovery that has stopped members or clients, and has not started all of them again."""
+
+    evidence: str
+    way_out: WayOut
+
+
+async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> UnfinishedRecovery | None:
+    """Return the recovery that holds this StatefulSet, whether its run is still open or not."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    record_name = tools.settings.record + RECORD_SUFFIX
+    try:
+        config_map = await tools.cluster.get(CONFIG_MAP, record_name, namespace)
+        record = Record.from_data(config_map["data"]) if config_map else None
+    except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
+        record = None
+    if record and record.recovery and record.recovery.stateful_set == name and record.furthest in STATES:
+        holder = f" of {record.held_by}" if record.held_by else ""
+        run = f"{record.interrupted_workflow_id or record.workflow_id}{holder}"
+        when = f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC"
+        how_far = f"{run} has reached the phase {record.furthest.value}, and last wrote its record at {when}"
+        return UnfinishedRecovery(
+            f"a recovery holds {namespace}/{name}: {how_far}; {STATES[record.furthest]}",
+            how_to_continue(namespace, name, record),
+        )
+    if not is_stopped_by_recovery(stateful_set):
+        return None
+    unknown = (
+        f"its record (ConfigMap {record_name}) cannot be read, so only some volumes may have been switched"
+    )
+    return UnfinishedRecovery(
+        f"a recovery has stopped {namespace}/{name}; {unknown}", how_to_continue(namespace, name, None)
+    )
+
+
+def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
+    """Return the command that finishes the switch; before the switch, it rolls back and plans again."""
+    is_undo = record and record.recovery and record.recovery.action is Action.UNDO
+    command = f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"
+    has_ended = record is None or record.outcome is not None
+    start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"
+    does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
+    return WayOut(
+        sentence=f"do not scale {name} yourself; {start} to {does}",
+        commands=[f"{command} --undo" if is_undo else command],
+    )
