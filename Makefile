@@ -9,7 +9,7 @@ JOBS ?= 4
 # Dozens of processes import the same modules, and so does each sandbox of a workflow: compiled once.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test tests test-full test-real explore test-faults test-faults-quick screenshots lint lock clean
+.PHONY: setup demo test tests test-full test-real explore test-faults test-faults-recovery test-faults-quick screenshots lint lock clean
 .PHONY: programs optional-programs lock-programs test-simulated
 .PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-report
 
@@ -70,6 +70,7 @@ test-full: setup lint
 	REPLACE_ETCD_TEST_FULL=1 $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
 	$(MAKE) test-simulated
 	$(MAKE) test-faults
+	$(MAKE) test-faults-recovery
 
 # The tests of tests/e2e and tests/attacks that name no control plane, on the one that the target names.
 test-real test-simulated: test-%: setup
@@ -92,7 +93,11 @@ explore: setup
 test-faults: setup
 	$(BIN)/python -m tests.robustness.full $(ARGS)
 
-# The same cells against the model of etcd, many to a replacement: as in `make test`.
+# The cells of a recovery, on a lab.
+test-faults-recovery: setup
+	$(BIN)/python -m tests.robustness.recovery $(ARGS)
+
+# The cells of a replacement against the model of etcd, many to a replacement: as in `make test`.
 test-faults-quick: setup
 	$(BIN)/python -m tests.robustness.quick $(ARGS)
 

@@ -84,6 +84,10 @@ class LabClient:
         """The member list as it is now; empty while there is no quorum. It needs no API server."""
         return [Member.model_validate(item) for item in (await self._call("GET", "members"))["members"]]
 
+    async def files(self) -> dict[str, int]:
+        """Return the inode of each file on the nodes' disks, by `NODE/PATH`."""
+        return await self._call("GET", "files")
+
     async def destroy(self, replica: str, fault: Fault) -> str:
         """Break a member, or the `leader`; returns its name when the fault has taken effect."""
         answer = await self._call("POST", "faults", {"replica": replica, "fault": fault})

@@ -128,6 +128,7 @@ class ControlApi:
                 web.get("/report", self._report),
                 web.get("/evidence", self._evidence),
                 web.get("/members", self._members),
+                web.get("/files", self._files),
                 web.post("/faults", self._fault),
                 web.post("/traffic/start", self._start_traffic),
                 web.post("/traffic/stop", self._stop_traffic),
@@ -166,6 +167,9 @@ class ControlApi:
     async def _members(self, _: web.Request) -> web.Response:
         members = await self._cluster.members()
         return web.json_response({"members": [member.model_dump() for member in members]})
+
+    async def _files(self, _: web.Request) -> web.Response:
+        return web.json_response(self._cluster.faults.files())
 
     async def _fault(self, request: web.Request) -> web.Response:
         wanted = FaultRequest.model_validate_json(await request.text())

@@ -108,6 +108,15 @@ class Faults:
             disk = self._disks / "network-disks" / replica
         return disk / self._shape.data(replica)
 
+    def files(self) -> dict[str, int]:
+        """Return the inode of each file on the nodes' disks, by `NODE/PATH`. A renamed file keeps its inode."""
+        nodes = self._disks / "nodes"
+        return {
+            str(file.relative_to(nodes)): file.stat().st_ino
+            for file in nodes.glob("*/mnt/disks/**/*")
+            if file.is_file()
+        }
+
     async def _until_not_ready(self, namespace: str, name: str, container: str) -> None:
         """Wait until the API reports that the pod is not Ready."""
 

@@ -89,7 +89,8 @@ class Effect(StrEnum):
 class Row:
     """An activity on a path, its position there, and which of its requests a fault can hit."""
 
-    way: Way
+    way: StrEnum
+    """A `Way`, or a path of a recovery."""
     activity: str
     place: int
     effect: Effect
@@ -150,7 +151,7 @@ class Cell:
 class Scenario:
     """Cells that one replacement goes through, in the order in which it reaches them."""
 
-    way: Way
+    way: StrEnum
     cells: tuple[Cell, ...]
 
     @property
@@ -212,9 +213,9 @@ def _row(way: Way, calls: Sequence[Call], order: list[str], name: str) -> Row:
     )
 
 
-def cells(found: Iterable[Row]) -> list[Cell]:
+def cells(found: Iterable[Row], faults: Sequence[Fault] = tuple(Fault)) -> list[Cell]:
     """Every cell that there is: an exec is dropped only where there is one, and nothing comes after the last."""
-    return [Cell(row, fault) for row in found for fault in Fault if _is_there(row, fault)]
+    return [Cell(row, fault) for row in found for fault in faults if _is_there(row, fault)]
 
 
 def _is_there(row: Row, fault: Fault) -> bool:

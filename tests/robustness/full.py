@@ -64,10 +64,9 @@ def shard(wanted: Sequence[Cell], part: str) -> list[Cell]:
     return list(wanted[number - 1 :: of])
 
 
-def spread(wanted: Iterable[Cell]) -> list[Cell]:
+def spread(wanted: Iterable[Cell], faults: Sequence[Fault] = tuple(Fault)) -> list[Cell]:
     """Put one cell of every row first, each with another fault, so that a partial run covers the table evenly."""
     rows: dict[Row, int] = {}
-    faults = list(Fault)
     return sorted(
         wanted,
         key=lambda cell: (
@@ -90,14 +89,16 @@ def key_of(cell: Cell) -> Key:
     return (cell.row.way, cell.row.activity, cell.fault)
 
 
-def table(rows: Iterable[Row], verdicts: dict[Key, str]) -> Iterator[str]:
+def table(
+    rows: Iterable[Row], verdicts: dict[Key, str], faults: Sequence[Fault] = tuple(Fault)
+) -> Iterator[str]:
     """A line for each row: `+` clean, `!` wrong, `.` not run, nothing where there is no such cell."""
-    yield "".join(f"{number:>3}" for number in range(1, len(Fault) + 1))
+    yield "".join(f"{number:>3}" for number in range(1, len(faults) + 1))
     for row in rows:
         there = {cell.fault: verdicts.get(key_of(cell)) for cell in cells([row])}
-        marks = [" " if fault not in there else _mark(there[fault]) for fault in Fault]
+        marks = [" " if fault not in there else _mark(there[fault]) for fault in faults]
         yield "".join(f"{mark:>3}" for mark in marks) + f"  {row.way}/{row.activity}"
-    yield ", ".join(f"{number} {fault}" for number, fault in enumerate(Fault, 1))
+    yield ", ".join(f"{number} {fault}" for number, fault in enumerate(faults, 1))
 
 
 def _mark(verdict: str | None) -> str:

@@ -13,7 +13,8 @@ from pathlib import Path
 from lab.processes import Component
 from tests.robustness.backlog import Backlog
 from tests.robustness.cells import POINT_OF_NO_RETURN, Cell, Row, Scenario, Way, rows
-from tests.robustness.director import CellResult, ScenarioRun
+from tests.robustness.director import ScenarioRun
+from tests.robustness.injection import CellResult
 from tests.support.backends import Backend
 from tests.support.faults.cluster_pool import ClusterPool
 from tests.support.faults.killer import Mortal

@@ -17,6 +17,7 @@ import worker
 from tests.robustness.cells import Cell, Row, Way, cells
 from tests.robustness.full import key_of, table
 from tests.robustness.matrix import Result, a_matrix
+from tests.robustness.recovery.cells import ROWS
 from tests.support.faults.nodes import ModelCluster
 
 AT_ONCE = 20
@@ -28,33 +29,7 @@ ELSEWHERE = {
         ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),
         "the model has data only on claims; tests/nodes/test_without_claim.py has a few interruptions",
     ),
-    **dict.fromkeys(
-        (
-            *("plan_recovery", "claim_recovery_record", "examine_data", "keep_source_snapshot"),
-            *("restore_beside_old_data", "confirm_lost_quorum", "stop_clients", "stop_members"),
-            *("confirm_source", "switch_data", "delete_recovery_pods", "start_members"),
-            *("verify_recovery", "start_clients", "delete_recovery_record"),
-        ),
-        "a recovery needs etcd's files; tests/e2e/test_recovery.py loses the answer to each change of these steps",
-    ),
-    **dict.fromkeys(
-        (
-            "note_recovery_reason",
-            "renew_lost_volumes",
-            "discard_restored_data",
-            "find_kept_data",
-            "delete_kept_data",
-        ),
-        "steps of a recovery that tests/nodes/test_recovery.py or tests/workflows runs, without faults",
-    ),
-    **dict.fromkeys(
-        (
-            *("examine_departed_data", "stop_departed_pods", "confirm_departed_data", "add_learner"),
-            *("start_learner", "promote_learner", "verify_added_members", "release_departed_pods"),
-            "remove_learner",
-        ),
-        "learners need etcd's files; tests/e2e/test_members_left.py loses the answer to each change of these steps",
-    ),
+    **{row.activity: "a recovery needs etcd's files: see tests/robustness/recovery" for row in ROWS},
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",
     "survey_etcd": "only reads, in a workflow of its own",

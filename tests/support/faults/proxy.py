@@ -142,11 +142,12 @@ class Passage:
         return response
 
     async def _exec(self) -> web.StreamResponse:
+        stdin = asyncio.Queue[bytes]()
         try:
-            async with self._proxy.command(self.call) as frames:
+            async with self._proxy.command(self.call, stdin) as frames:
                 front = web.WebSocketResponse(protocols=(PROTOCOL,), compress=False)
                 await front.prepare(self._request)
-                listening = asyncio.create_task(_until_closed(front))
+                listening = asyncio.create_task(_until_closed(front, stdin))
                 try:
                     async for frame in frames:
                         await front.send_bytes(frame)
@@ -312,7 +313,9 @@ class Proxy:
         return self._client.request(call.method, _verbatim(url), data=call.body or None, headers=headers)
 
     @asynccontextmanager
-    async def command(self, call: Call) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def command(
+        self, call: Call, stdin: asyncio.Queue[bytes] | None = None
+    ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Forward an exec, and provide the frames of the response, each a channel and its data."""
         if self._commands is not None:
             pod = call.path.partition("?")[0].split("/")[6]
@@ -321,7 +324,11 @@ class Proxy:
             return
         url = _verbatim(self._access.server + call.path)
         async with self._client.ws_connect(url, protocols=(PROTOCOL,)) as backend:
-            yield _binary(backend)
+            sending = asyncio.create_task(_send(stdin or asyncio.Queue(), backend))
+            try:
+                yield _binary(backend)
+            finally:
+                sending.cancel()
 
     @property
     def _client(self) -> aiohttp.ClientSession:
@@ -386,8 +393,15 @@ async def _frames(output: dict[int, bytes]) -> AsyncIterator[bytes]:
         yield bytes([channel]) + data
 
 
-async def _until_closed(front: web.WebSocketResponse) -> None:
-    """Read what the worker sends, so that its pings are answered."""
+async def _until_closed(front: web.WebSocketResponse, stdin: asyncio.Queue[bytes]) -> None:
+    """Read what the worker sends: the command's input, and pings, which are answered by reading."""
     with suppress(ConnectionError, RuntimeError):
-        async for _ in front:
-            pass
+        async for message in front:
+            if message.type is aiohttp.WSMsgType.BINARY:
+                stdin.put_nowait(message.data)
+
+
+async def _send(stdin: asyncio.Queue[bytes], backend: aiohttp.ClientWebSocketResponse) -> None:
+    with suppress(ConnectionError):
+        while True:
+            await backend.send_bytes(await stdin.get())
