@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 from pathlib import Path
 
 from lab.binaries import control_plane_folder, temporal_program
@@ -37,6 +38,11 @@ async def typed(product: ProductHarness, directory: Path, *words: str | Path) ->
         env={"PATH": path, "KUBECONFIG": str(product.lab.kubeconfig), "HOME": str(directory)},
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
+        start_new_session=True,
     )
-    said, _ = await asyncio.wait_for(process.communicate(), WITHIN)
+    try:
+        said, _ = await asyncio.wait_for(process.communicate(), WITHIN)
+    finally:
+        if process.returncode is None:
+            os.killpg(process.pid, signal.SIGTERM)
     return process.returncode or 0, said.decode()
