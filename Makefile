@@ -101,9 +101,10 @@ test-faults-recovery: setup
 test-faults-quick: setup
 	$(BIN)/python -m tests.robustness.quick $(ARGS)
 
-# The documents' pictures of the Web UI, by the system's Chromium.
+# The documents' pictures of the Web UI and of our pages, by the system's Chromium.
 screenshots: setup
 	$(BIN)/python -m tests.ui.screenshots
+	$(BIN)/python -m tests.ui.page_screenshots
 
 # Measured on a quiet machine (docs/benchmarks.md); `make bench RUNS=3` takes about twenty minutes.
 RUNS ?= 10
