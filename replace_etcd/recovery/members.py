@@ -118,7 +118,7 @@ def _in_its_pod(state: PreflightState, member: RecoveryMember, volume: EmptyDir)
     if "deletionTimestamp" in pod["metadata"] or has_ended(pod):
         return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": ""})
     of_pod = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
-    size_limit = int(min(filter(None, [quantity(volume.size_limit or 0), of_pod]), default=0))
+    size_limit = min(filter(None, [int(quantity(volume.size_limit or 0)), int(of_pod)]), default=0)
     return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
 
 

@@ -1,6 +1,7 @@
 """Clusters that lose their quorum on real kubelets, and the judgement of their recovery."""
 
 from lab.real_nodes.models import Reset
+from tests.nodes.hosted_api_server import STORAGES, HostedApiServer, watched_server
 from tests.support.backends.real_nodes import etcd_of, eventually, reset
 from tests.support.recovery import recover, workloads
 
@@ -8,9 +9,14 @@ IN_FLIGHT = 1
 """The lab has one writer, and a follower learns of a commit only with the next message."""
 
 
-async def cluster(product, series="", patch=(), **options):
-    """Create a healthy cluster with a writer; return its pods, and its workloads for `recovered`."""
+async def cluster(product, series="", patch=(), *, api_server=False, **options):
+    """Create a healthy cluster with a writer; return its pods, and its workloads for `recovered`.
+
+    With `api_server`, a real kube-apiserver and a watcher use that etcd, if they can log in.
+    """
     await reset(product, Reset(options={"etcd": etcd_of(series), **options}, patch=[*patch]))
+    if api_server and options.get("shape") in STORAGES:
+        await watched_server(product, STORAGES[options.get("shape")])
     await product.lab.start_traffic()
 
     async def has_writes():
@@ -48,5 +54,7 @@ async def recovered(product, before, *, missing=IN_FLIGHT, **fields):
     for pod in product.backend.shape.replicas(3):
         owners = (await product.backend.pod(pod))["metadata"]["ownerReferences"]
         assert [owner["kind"] for owner in owners] == ["StatefulSet"]
-
+    if await product.backend.pod("running-watcher"):
+        server = HostedApiServer(product, STORAGES[product.backend.options.shape], "running")
+        assert await server.change() == "Succeeded"
     return result

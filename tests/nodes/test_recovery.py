@@ -10,7 +10,7 @@ from lab.observe import is_ready
 from replace_etcd.models.recovery import Reading
 from replace_etcd.recovery.choice import BUMP
 from tests.nodes.chart import PODS, Chart
-from tests.nodes.hosted_api_server import HostedApiServer, publish_image
+from tests.nodes.hosted_api_server import CHART, HostedApiServer, Storage, publish_image, watched_server
 from tests.nodes.lost_quorum import cluster, destroy_two, recovered, restart
 from tests.support.backends.real_nodes import (
     eventually,
@@ -52,7 +52,7 @@ def on(series, shape=None):
     ],
 )
 async def test_two_destroyed_and_the_survivor_restarted(product, series, shape):
-    pods, before = await cluster(product, series, shape=shape)
+    pods, before = await cluster(product, series, shape=shape, api_server=True)
     await destroy_two(product, pods)
     await restart(product, pods[2])
     result = await recovered(product, before)
@@ -73,7 +73,7 @@ async def test_survivor_that_still_answers_gives_a_snapshot(product, series, sha
 
 async def test_all_three_are_down_under_ordered_ready(product):
     """The controller does not create the intact last pod, and no pod is Ready without a quorum."""
-    pods, before = await cluster(product, "3.6")
+    pods, before = await cluster(product, "3.6", api_server=True)
     await product.backend.kubectl("delete", "statefulset", "kube-etcd", "--cascade=orphan")
     spec = before["statefulsets", "kube-etcd"][0]
     spec["podManagementPolicy"] = "OrderedReady"
@@ -161,6 +161,7 @@ async def test_file_with_an_alarm_is_restored_then_undone_and_the_old_data_delet
 async def test_one_member_is_restored_from_its_database_file(product):
     await reset(product)
     chart = await Chart(product).install(pods=PODS[:1])
+    server = await watched_server(product, Storage("vault", CHART.urls[:1]))
     await eventually(lambda: chart.etcdctl(PODS[0], "defrag"), "the write to reach the database file")
     await chart.damage("corrupt-wal", PODS[0])
     result = await recover(product, "vault", "vault")
@@ -168,10 +169,12 @@ async def test_one_member_is_restored_from_its_database_file(product):
         result.reason
     )
     assert (await chart.etcdctl(PODS[0], "get", "key")).split() == ["key", "kept"]
+    assert await server.change() == "Succeeded"
 
 
 async def test_chart_with_a_hook_that_removes_members(product):
     chart = await Chart(product).install()
+    server = await watched_server(product, CHART)
     await chart.damage("corrupt-db", PODS[0])
     await chart.damage("corrupt-wal", PODS[1])
     result = await recover(product, "vault", "vault")
@@ -179,6 +182,7 @@ async def test_chart_with_a_hook_that_removes_members(product):
     for member_id, _, pod, *_ in await chart.members():
         assert (await chart.etcdctl(pod, "get", "key")).split() == ["key", "kept"]
         assert await chart.kubectl("exec", pod, "--", "cat", "/disk/db/member_id") == f"{member_id}\n"
+    assert await server.change() == "Succeeded"
     assert await chart.spec() == chart.before
 
 
@@ -186,7 +190,7 @@ async def test_watchers_of_a_real_api_server_go_on(product):
     """The file is older than what the watchers have seen: without a revision bump they would wait in the future."""
     chart = await Chart(product).install(has_scripts=False)
     await publish_image(product)
-    stopped, running = HostedApiServer(chart, "stopped"), HostedApiServer(chart, "running")
+    stopped, running = (HostedApiServer(product, CHART, name) for name in ("stopped", "running"))
     await stopped.start("Deployment")
     await running.start("Pod")
     await stopped.watch()
@@ -276,7 +280,7 @@ async def test_worker_with_only_the_documented_permissions(product):
 
 async def test_node_that_is_gone_for_good(product):
     """The last test of this file: the node stays off."""
-    pods, before = await cluster(product)
+    pods, before = await cluster(product, api_server=True)
     await product.lab.destroy(pods[0], "corrupt-db")
     await product.lab.power_off("node-2")
     await product.kube.delete("nodes", "node-2")

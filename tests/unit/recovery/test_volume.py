@@ -8,9 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import CommandFailed
+from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.recovery import volume as scripts
 from replace_etcd.settings import Settings
+from replace_etcd.snapshot.file import MARGIN
 from tests.unit.recovery.targets import target
 
 WORK = ".replace-etcd-recovery-etcd-0/t"
@@ -42,7 +43,7 @@ def in_use(root):
     return {str(path.relative_to(root)): path.read_text() for path in files}
 
 
-def volume(root, *, fails_at_move=0):
+def volume(root, *, fails_at_move=0, size_limit=0):
     """A volume on which the command `mv` fails at its nth call, as if the Pod were killed there."""
     tools = root.parent / "bin"
     tools.mkdir(exist_ok=True)
@@ -59,7 +60,7 @@ def volume(root, *, fails_at_move=0):
         return CommandResult(output.decode(), errors.decode(), process.returncode)
 
     planned = target(has_start_scripts=True)
-    member = planned.members[0].model_copy(update={"log_path": "wal"})
+    member = planned.members[0].model_copy(update={"log_path": "wal", "size_limit": size_limit})
     return scripts.MemberVolume(
         SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=Settings()), planned, member
     )
@@ -109,3 +110,10 @@ async def test_rollback_never_deletes_switched_data(root):
     with pytest.raises(CommandFailed, match="switched already"):
         await volume(root).discard()
     assert (root / WORK / "old/member/snap/db").read_text() == "old"
+
+
+async def test_size_limit_of_an_empty_dir_counts_although_the_disk_has_room(root):
+    (root / "data" / "large").write_bytes(os.urandom(2 * 2**20))
+    await volume(root, size_limit=MARGIN + 3 * 2**20).must_have_room(str(root), 0)
+    with pytest.raises(PreconditionFailed, match="but the recovery needs"):
+        await volume(root, size_limit=MARGIN + 2**20).must_have_room(str(root), 0)
