@@ -19,6 +19,7 @@ from starlette.routing import Route
 from replace_etcd.api import tokens
 from tests.support.api_process import url_of
 from tests.support.binaries import beside_python
+from tests.support.own_audit import AUDIT
 from tests.support.product import FAILED, ProductHarness
 from tests.support.waiting import until
 from tests.ui.browser import listening
@@ -58,6 +59,7 @@ class Incident:
 @asynccontextmanager
 async def incident_tools(product: ProductHarness) -> AsyncIterator[Incident]:
     """Run the tools, and a worker that sends its notices with links to the API."""
+    product.environment[AUDIT] = f"sqlite:///{product.directory / 'audit.db'}"  # most tests run without one
     incident, file = Incident({}), product.directory / "tokens"
     for name, roles in ROLES.items():
         incident.secrets[name], token = tokens.new_token(name, roles)
