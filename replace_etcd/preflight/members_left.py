@@ -15,6 +15,7 @@ from replace_etcd.diagnosis.members_left import (
 )
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, expects_entrypoint, usual_start
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.membership import (
@@ -79,7 +80,9 @@ def _add_as_learner(state: PreflightState, *, is_listed: bool) -> WayOut:
         _promotion(state),
         kubectl_commands.edit_container(found, state.container, command=container.get("command")),
     ]
-    sentence = f"{WHICH_DATA}. Then let {state.replica} join as a learner; its old data stays on its volume"
+    is_lost = data_ends_with_pod(state.pods.get(state.replica), state.container)
+    old_data = "is deleted with its emptyDir" if is_lost else "stays on its volume"
+    sentence = f"{WHICH_DATA}. Then let {state.replica} join as a learner; its old data {old_data}"
     afterwards = ", ".join(filter(None, ["start again for the next pod", kubectl_commands.afterwards(found)]))
     return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
 
