@@ -45,6 +45,7 @@ _PATTERNS = {  # by a part that only this pattern has
     "^https?://": "must be an origin such as https://temporal.example.com",
     "^(https?://": "must be a URL that begins with http:// or https://, and has no spaces, '<', '>' or '|'",
     "[^/]+/[^/]+": "must be NAMESPACE/NAME",
+    "^/": "must be an absolute path",
 }
 
 

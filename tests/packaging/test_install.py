@@ -120,7 +120,7 @@ def installations(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-@pytest.mark.needs("git", "namespaces", "minutes")
+@pytest.mark.needs("git", "namespaces", "time")
 def test_an_installation_from_git_replaces_a_member_outside_the_checkout(
     installations: Path, tmp_path: Path
 ) -> None:

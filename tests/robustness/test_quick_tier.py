@@ -1,9 +1,9 @@
 """The quick tier of the fault matrix, against the model of etcd; one test for each activity.
 
 `make test` runs the hardest fault, a change whose response is lost, for a few activities; and, without any fault, a
-replacement, a rollback and a new member that never joins. CI runs all cells except those that take a whole
-replacement each and hit a step that changes nothing; `make test-full` runs every cell. All cells run at once, many in
-one replacement (tests/robustness/matrix.py); each test reads its own results from the table.
+replacement, a rollback and a new member that never joins. CI runs all cells, but those that take a whole replacement
+each only for the same few activities; `make test-full` runs every cell. All cells run at once, many in one
+replacement (tests/robustness/matrix.py); each test reads its own results from the table.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.robustness import quick
-from tests.robustness.cells import Cell, Effect, Fault, Way
+from tests.robustness.cells import Cell, Fault, Way
 from tests.robustness.matrix import CLEAN
 from tests.support.needs import NEEDS, some_of
 
@@ -37,7 +37,7 @@ def is_played(cell: Cell) -> bool:
     if NEEDS["time"].present():
         return True
     if NEEDS["minutes"].present():
-        return cell.row.effect is Effect.CHANGE or cell.kind not in TAKES_A_REPLACEMENT
+        return cell.row.activity in IN_EVERY_RUN or cell.kind not in TAKES_A_REPLACEMENT
     return cell.fault is Fault.LOST and cell.row.activity in IN_EVERY_RUN
 
 

@@ -22,6 +22,7 @@ async def test_the_first_log_is_what_etcd_itself_writes(tmp_path, folder):
     etcd = await asyncio.create_subprocess_exec(
         *(folder / "etcd", f"--data-dir={tmp_path}", *urls, "--advertise-client-urls=http://127.0.0.1:0"),
         stderr=subprocess.PIPE,
+        env={"ETCD_LOGGER": "zap"},  # the default since 3.5
     )
     try:
         async with asyncio.timeout(60):
