@@ -108,7 +108,7 @@ async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path, somebod
     assert len([member for member in report.members if member.healthy and not member.learner]) == 3
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.needs("time")
 async def test_a_strategy_restored_before_the_removal_rolls_back(tmp_path: Path) -> None:
     """The run never fights a deliberate edit. `OrderedReady` moves no pod while one is not Ready."""
     async with product_in_lab(etcd_35(), tmp_path) as product:

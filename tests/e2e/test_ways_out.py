@@ -276,7 +276,7 @@ SLOW = [
     "rows",
     [
         pytest.param(QUICK, id="quick"),
-        pytest.param(OTHERS, id="others", marks=pytest.mark.needs("minutes")),
+        pytest.param(OTHERS, id="others", marks=pytest.mark.needs("time")),
         pytest.param(SLOW, id="slow", marks=pytest.mark.needs("time")),
     ],
 )

@@ -146,7 +146,10 @@ def _serves(recovery, after):
 
 
 def _unfinished(outcome, after, record):
-    clients = record.recovery.clients if record.furthest is not Phase.RESTORING else []
+    # In the order of the phases, `verifying` is further than `restoring`, in which a recovery starts the clients.
+    is_whole = len(after.keys) == len(record.recovery.members) and len(after.clusters) == 1
+    may_run = record.furthest is Phase.RESTORING or (record.furthest is Phase.VERIFYING and is_whole)
+    clients = [] if may_run else record.recovery.clients
     running = [
         each.name for each in clients if after.workloads[f"{each.kind.lower()}s", each.name][0]["replicas"]
     ]
