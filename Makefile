@@ -9,8 +9,7 @@ JOBS ?= 4
 # Dozens of processes import the same modules, and so does each sandbox of a workflow: compiled once.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test tests test-full test-real explore test-faults test-faults-recovery test-faults-quick screenshots lint lock clean
-.PHONY: programs optional-programs lock-programs test-simulated
+.PHONY: setup demo test tests test-all explore screenshots lint lock clean programs optional-programs lock-programs
 .PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
@@ -65,41 +64,18 @@ WATCH ?=
 tests: $(VENV)/.tests-compiled optional-programs
 	$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
 
-# Everything, with the releases of etcd in ETCD_ASSETS.
-test-full: setup lint
-	REPLACE_ETCD_TEST_FULL=1 $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
-	$(MAKE) test-simulated
-	$(MAKE) test-faults
-	$(MAKE) test-faults-recovery
-
-# The tests of tests/e2e and tests/attacks that name no control plane, on the one that the target names.
-test-real test-simulated: test-%: setup
-	REPLACE_ETCD_TEST_FULL=1 REPLACE_ETCD_TEST_KUBERNETES=$* $(BIN)/python -m pytest --numprocesses=2 \
-	  tests/e2e tests/attacks -k "not simulated and not real" $(ARGS)
-
-# Every situation on real kubelets, in turn on one lab; as root. One of them: make test-nodes ARGS="-k volume-is-full"
-.PHONY: test-nodes
-test-nodes: setup
-	@$(BIN)/python -c 'import sys; from lab.real_nodes.requirements import what_is_missing; sys.exit(what_is_missing() or 0)'
-	REPLACE_ETCD_TEST_NODES=1 REPLACE_ETCD_TEST_CI=1 $(BIN)/python -m pytest --numprocesses=0 tests/nodes $(ARGS)
+# What neither `make test` nor CI runs, with the releases of etcd in ETCD_ASSETS; as root. Without SHARD, every shard.
+SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.shards import SHARDS; print(*SHARDS)'))
+test-all: setup
+	@failed=; for shard in $(SHARDS); do \
+	  REPLACE_ETCD_TEST_TIERS=all REPLACE_ETCD_TEST_SHARD=$$shard $(BIN)/python -m pytest --numprocesses=2 $(ARGS) \
+	    || failed="$$failed $$shard"; \
+	done; [ -z "$$failed" ] || { echo "These shards failed:$$failed" >&2; exit 1; }
 
 # Random faults, many to a run: `make explore SEEDS=100`, or `make explore SEED=7` to replay one.
 SEEDS ?= 10
 explore: setup
 	$(BIN)/python -m tests.robustness.explorer $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(ARGS)
-
-# Every cell of the fault matrix with real etcd, in a quarter of an hour; make test-faults ARGS="--lab --resume verdicts.jsonl"
-# plays each one alone on a lab, which takes hours.
-test-faults: setup
-	$(BIN)/python -m tests.robustness.full $(ARGS)
-
-# The cells of a recovery, on a lab.
-test-faults-recovery: setup
-	$(BIN)/python -m tests.robustness.recovery $(ARGS)
-
-# The cells of a replacement against the model of etcd, many to a replacement: as in `make test`.
-test-faults-quick: setup
-	$(BIN)/python -m tests.robustness.quick $(ARGS)
 
 # The documents' pictures of the Web UI and of our pages, by the system's Chromium.
 screenshots: setup

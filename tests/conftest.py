@@ -1,8 +1,4 @@
-"""Deselects the tests whose needs (`@pytest.mark.needs("kubernetes")`) this machine does not meet, and reports them.
-
-Two needs are about duration. `needs("minutes")` marks tests that CI runs and a local `make test` does not: they
-repeat on a whole cluster what a cheaper test shows for a part, or are further rows of a table. `needs("time")` marks
-tests that only `make test-full` runs: the remaining rows of a table of which CI runs one.
+"""Selects the tests of the wanted tiers (`support/tiers.py`) whose needs (`support/needs.py`) this machine meets.
 
 Tests run in parallel, since most of them wait. The tests of one file stay together, because they share fixtures. Each
 end-to-end test is scheduled separately, because it starts its own servers. Tests on a real control plane run in two
@@ -31,12 +27,15 @@ from tests.support.command_server import PYTHON, program
 from tests.support.needs import NEEDS
 from tests.support.own_audit import AUDIT
 from tests.support.servers import server
+from tests.support.shards import shard_of
+from tests.support.tiers import SELECTED, SHARD, TIERS, tier_of
 
 __all__ = ["server"]
 
 pytest.register_assert_rewrite("tests.support.product")
 
 ON_A_REAL_CONTROL_PLANE = re.compile(r"\[(.*-)?real(-.*)?\]")
+ON_REAL_NODES = "tests/nodes/"
 END_TO_END = {"e2e", "attacks"}
 MATRIX = "robustness/test_quick_tier"
 UNIT = "tests/unit/"
@@ -55,6 +54,7 @@ def pytest_configure(config: pytest.Config) -> None:
             os.environ["PATH"] = f"{installed(Program.HELM)}{os.pathsep}{os.environ['PATH']}"
         config.option.tx = [f"popen//python={shlex.join(program(PYTHON))}" for _ in config.option.tx]
     config.addinivalue_line("markers", f"needs(*names): what the test needs, of {', '.join(NEEDS)}")
+    config.addinivalue_line("markers", f"tier(name): when the test runs, of {', '.join(TIERS)}")
     config.stash[LEFT_OUT] = Counter()
     config.stash[SUMMARY_LINES] = []
     config.pluginmanager.register(loopback)
@@ -67,11 +67,14 @@ def add_to_summary(pytestconfig: pytest.Config) -> Callable[[str], None]:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests that cannot run on this machine, and put the slowest first."""
+    """Deselect the tests of other tiers and those that cannot run on this machine, and put the slowest first."""
     present = {name: need.present() for name, need in NEEDS.items()}
     kept: list[pytest.Item] = []
     left_out: list[pytest.Item] = []
     for item in items:
+        if tier_of(item) not in SELECTED or SHARD not in ("", str(shard_of(item.nodeid))):
+            left_out.append(item)
+            continue
         names = [name for mark in item.iter_markers("needs") for name in mark.args]
         missing = [name for name in names if not present[name]]
         (left_out if missing else kept).append(item)
@@ -105,6 +108,8 @@ class SideBySide(LoadScopeScheduling):
     """
 
     def _split_scope(self, nodeid: str) -> str:
+        if nodeid.startswith(ON_REAL_NODES):
+            return "real nodes"
         if ON_A_REAL_CONTROL_PLANE.search(nodeid):
             return f"a real control plane, {'end to end' if _is_end_to_end(nodeid) else 'in parts'}"
         return nodeid if _is_end_to_end(nodeid) else nodeid.partition("::")[0]

@@ -57,7 +57,7 @@ async def test_expired_certificate_is_reported_in_one_sentence(
 
 
 @ONLY_REAL
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_busy_server_is_retried_after_its_retry_after(
     control_plane: ControlPlane,
     pki: AdminPki,

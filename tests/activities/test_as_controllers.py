@@ -25,7 +25,8 @@ from tests.support.script import TARGET
 from tests.support.way_out import paste
 
 pytestmark = [
-    pytest.mark.needs("kubectl", "time"),
+    pytest.mark.tier("all"),
+    pytest.mark.needs("kubectl"),
     pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True),
 ]
 NUMBERS = ("0", "1", "+7", "007", "1.2", ".5", "5.", "0.0000000001", "1288490188800", "1.2.3")

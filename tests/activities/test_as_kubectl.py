@@ -32,7 +32,8 @@ PLUGIN = """#!/bin/sh
 printf '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": %s}' "$(cat "$1")"
 """
 pytestmark = [
-    pytest.mark.needs("kubectl", "minutes"),
+    pytest.mark.tier("ci"),
+    pytest.mark.needs("kubectl"),
     pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True),
 ]
 

@@ -236,7 +236,8 @@ async def test_deleted_namespace_is_seen_without_any_right_in_it(
     assert await is_gone()
 
 
-@pytest.mark.needs("kubectl", "minutes")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubectl")
 @carries_out("preflight.node_holders._way_to_release")
 async def test_person_releases_a_holder_whose_state_is_unknown(
     harness: ActivityHarness, other: ActivityHarness, control_plane: ControlPlane, tmp_path: Path

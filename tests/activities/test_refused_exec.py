@@ -32,7 +32,7 @@ __all__ = ["node", "worker"]
 
 POD = "kube-etcd-0"
 pytestmark = [
-    pytest.mark.needs("minutes"),
+    pytest.mark.tier("ci"),
     pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True),
 ]
 

@@ -113,7 +113,8 @@ async def test_another_kind_of_proxy_is_refused_at_the_start(tmp_path: Path) -> 
         await connect(str(kubeconfig(tmp_path, "ftp://x")), None)
 
 
-@pytest.mark.needs("kubectl", "minutes")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True)
 async def test_kubectl_and_the_product_reach_the_same_pod(
     control_plane: ControlPlane, scratch: ScratchNamespace, node: str, tmp_path: Path

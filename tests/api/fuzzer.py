@@ -22,7 +22,7 @@ from schemathesis.specs.openapi.checks import (
 
 from tests.support.api import Api
 
-FULL = "REPLACE_ETCD_TEST_FULL" in os.environ
+FULL = "all" in os.environ.get("REPLACE_ETCD_TEST_TIERS", "")
 SECONDS = 90.0 if FULL else 4.0
 EXAMPLES = 300 if FULL else 12
 CHECKS = [status_code_conformance, content_type_conformance, response_schema_conformance]

@@ -32,7 +32,7 @@ def alert(user_cluster, status="firing"):
     return {"alerts": [{"status": status, "labels": labels, "startsAt": "2026-01-01T00:00:00Z"}]}
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
     client, api, script, user_cluster
 ):
@@ -66,7 +66,7 @@ async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
         await bob.sees("/", "Nothing waits for a person")
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_plan_of_an_alert_needs_a_person_until_the_alert_is_resolved(client, api, script, user_cluster):
     async with working(client, script):
         fired = await api.post("/v1/webhooks/alertmanager", alert(user_cluster), "monitoring")
@@ -91,7 +91,7 @@ async def test_incomplete_run_needs_a_person_until_another_run_continues_it(api,
     assert ("of open left incomplete · 5." in shown, shown.count("kube-etcd-1")) == (True, 1)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_first_page_does_not_wait_for_a_slow_survey(client, api, script, monkeypatch):
     monkeypatch.setattr(health, "WAIT_SECONDS", 0.01)
     begun = script.block("survey_etcd")
@@ -129,7 +129,7 @@ async def test_run_without_a_worker_needs_a_person(api, user_cluster):
     assert (page.status, "no worker polls" in page.text, page.offers) == (200, True, set())
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_without_the_audit_a_run_is_shown_started_and_answered(client, apis, script, user_cluster):
     with refused_address() as address:
         api = apis.one(audit=f"postgresql://u:hunter2@{address}/none")

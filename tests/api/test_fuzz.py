@@ -14,7 +14,7 @@ from tests.support.api import Api, working
 from tests.support.script import Script
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_no_generated_request_causes_a_server_error(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:

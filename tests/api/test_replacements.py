@@ -24,8 +24,8 @@ from tests.support import postgres
 from tests.support.addresses import refused_address
 from tests.support.api import Api, Apis, standing, working
 from tests.support.audit_store import Run
-from tests.support.needs import some_of
 from tests.support.script import PLAN, REFUSING, Script
+from tests.support.tiers import some_of
 
 
 async def test_a_start_is_accepted_and_followed_to_its_end(

@@ -63,7 +63,7 @@ def test_every_payload_fits(names, text, taken):
     assert len(rows[0].reason) > 300, "the run keeps its own texts"
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_real_server_takes_every_payload(client, apis, monkeypatch):
     monkeypatch.setattr(replace_failed_replicas, "MAX_HISTORY_EVENTS", 3000)
     script, names = Script(), [f"{number}".ljust(63, "x") for number in range(MOST_REPLICAS)]

@@ -47,7 +47,7 @@ from tests.support.product import (
 )
 from tests.support.stale_attempts import UTILITY, arrived, recreate_utility_pod
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5")]
 
 LEADER, FOLLOWER = SURVIVORS
 REMOVAL = "exec.*command=member&command=remove"

@@ -34,7 +34,7 @@ REMOVAL = "exec.*command=member&command=remove"
 EDIT = r"statefulsets/kube-etcd(\?|$)"
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_stale_removal_after_the_new_member_joined_removes_no_member(tmp_path: Path) -> None:
     """The command names an id that is no longer listed, and the attempt is stale wherever the run is by then."""
     removal, flag_back = Delayed(), Held()
@@ -64,7 +64,7 @@ async def test_stale_removal_after_the_new_member_joined_removes_no_member(tmp_p
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_path: Path) -> None:
     """The object looks as it did when the patch was built; only its resourceVersion shows the rollback in between."""
     patch = Delayed()
@@ -89,7 +89,7 @@ async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_pa
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_stale_wipe_leaves_the_running_new_member_intact(tmp_path: Path) -> None:
     """Every health check would pass after such a wipe, until the member's next restart: so it is restarted."""
     wipe = Delayed()

@@ -27,7 +27,7 @@ from tests.support.meddling import (
 from tests.support.product import NAMESPACE, ProductHarness, nothing_lost, product_in_lab, replaced
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5")]
 
 SURVIVOR, NODE_OF_SURVIVOR = "kube-etcd-0", "node-1"
 WITHIN = 480.0

@@ -27,7 +27,7 @@ from tests.support.meddling import (
 )
 from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "time")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5")]
 
 OBJECTS = {
     "budget": (PDB, "kube-etcd-pdb", NAMESPACE),

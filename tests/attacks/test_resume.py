@@ -56,7 +56,7 @@ async def no_survivor_may_go(product: ProductHarness) -> None:
         assert eviction.status == 429, eviction
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @KUBERNETES
 async def test_abandoned_run_is_finished_by_the_next_run(tmp_path: Path, kubernetes: str) -> None:
     async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
@@ -84,7 +84,7 @@ async def test_abandoned_run_is_finished_by_the_next_run(tmp_path: Path, kuberne
     assert report.after.update_strategy == ROLLING
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("new_member", ["has not started", "is a learner that serves"])
 async def test_held_run_continues_on_retry(tmp_path: Path, new_member: str) -> None:
     """The learner is not promoted during the hold; it reports its status, and refuses to list the members."""
@@ -103,7 +103,7 @@ async def test_held_run_continues_on_retry(tmp_path: Path, new_member: str) -> N
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_run_terminated_after_the_removal_is_finished_by_the_next_run(tmp_path: Path) -> None:
     async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
@@ -122,7 +122,7 @@ async def test_run_terminated_after_the_removal_is_finished_by_the_next_run(tmp_
     assert "taken over from" in claimed.note
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @KUBERNETES
 async def test_run_terminated_before_the_removal_is_finished_by_the_next_run(
     tmp_path: Path, kubernetes: str

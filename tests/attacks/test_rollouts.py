@@ -50,7 +50,7 @@ Edit = Callable[[ProductHarness], Awaitable[None]]
 EDITS = pytest.mark.parametrize("somebody", [restart_rollout, upgrade])
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @EDITS
 async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_it(
     tmp_path: Path, somebody: Edit
@@ -81,7 +81,7 @@ async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_
     assert {member.id for member in report.members} == {member.id for member in result.plan.members}
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @EDITS
 async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path, somebody: Edit) -> None:
     """The replacement is finished, the flag is back, and `OnDelete` stays, so that no survivor is restarted."""
@@ -108,7 +108,7 @@ async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path, somebod
     assert len([member for member in report.members if member.healthy and not member.learner]) == 3
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_strategy_restored_before_the_removal_rolls_back(tmp_path: Path) -> None:
     """The run never fights a deliberate edit. `OrderedReady` moves no pod while one is not Ready."""
     async with product_in_lab(etcd_35(), tmp_path) as product:
@@ -129,7 +129,7 @@ SAFE = [("simulated", "Parallel", "kube-etcd-2"), ("simulated", "OrderedReady", 
 SAFE_REAL = [pytest.param(*REAL.values, "Parallel", "kube-etcd-2", marks=REAL.marks)]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("kubernetes", "pod_management", "replica"), [*SAFE, *SAFE_REAL])
 async def test_strategy_restored_after_the_removal_is_reverted_before_a_survivor_restarts(
     tmp_path: Path, kubernetes: str, pod_management: str, replica: str
@@ -139,7 +139,7 @@ async def test_strategy_restored_after_the_removal_is_reverted_before_a_survivor
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_under_parallel_a_higher_ordinal_may_be_restarted_once_and_no_other(
     tmp_path: Path, kubernetes: str

@@ -99,8 +99,8 @@ def resumed(result: ReplacementResult, last: int) -> None:
     assert bool(says) == (last in GOES_ON)
 
 
-TIME = pytest.mark.needs("time")
-IN_CI = pytest.param("simulated", "OrderedReady", 6, marks=pytest.mark.needs("minutes"))
+TIME = pytest.mark.tier("all")
+IN_CI = pytest.param("simulated", "OrderedReady", 6, marks=pytest.mark.tier("ci"))
 CASES = [
     pytest.param("simulated", management, last, marks=TIME)
     for management, steps in (("OrderedReady", range(1, 12)), ("Parallel", (3, 10)))

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 WIPE = f"{UTILITY}/exec.*command=wipe&"
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_run_survives_two_temporal_restarts(tmp_path: Path) -> None:
     """Before the removal and after it; the second time the worker is gone with it, as when a machine goes down."""
     mount, wipe = Held(), Held()
@@ -54,7 +54,7 @@ async def test_run_survives_two_temporal_restarts(tmp_path: Path) -> None:
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_path: Path) -> None:
     """A plan names specific objects; hours later they may have been replaced, or another member may be down."""
     async with product_behind_proxy(tmp_path) as product:

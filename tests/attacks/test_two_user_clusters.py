@@ -25,7 +25,7 @@ from tests.support.stale_attempts import UTILITY, arrived
 pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_of_two_replacements_on_one_node_the_second_waits_and_both_end_well(tmp_path: Path) -> None:
     """The second replacement reports its wait, and waits before it changes anything in its own user cluster."""
     wipe = Held()

@@ -20,7 +20,7 @@ from replace_etcd.models.result import Outcome
 from tests.support import postgres
 from tests.support.addresses import refused_address
 from tests.support.audit_store import BEGAN, Run
-from tests.support.needs import some_of
+from tests.support.tiers import some_of
 
 
 def test_repeated_event_is_stored_once(store: AuditStore) -> None:

@@ -24,7 +24,7 @@ from tests.support.terminal import Terminal, working
 LOST = "user-cluster-1"
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_user_clusters_of_the_same_name_in_two_admin_clusters_are_distinct(
     client: Client, server: TemporalServer, user_cluster: str
 ) -> None:
@@ -74,7 +74,7 @@ async def admin_cluster(
             yield product
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_fleet_operations_do_not_touch_the_other_admin_cluster(tmp_path: Path) -> None:
     """Both have a failed member of the same name: `--all-failed` runs in Berlin, and a run is terminated in Paris."""
     async with (

@@ -60,7 +60,7 @@ def alert(user_cluster):
     return {"alerts": [{"status": "firing", "labels": labels, "startsAt": "2026-12-01T08:00:00Z"}]}
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_commands_find_the_run_and_a_second_start_meets_it(
     client, script, terminal, user_cluster, start, api, apis
 ):
@@ -87,7 +87,7 @@ async def test_commands_find_the_run_and_a_second_start_meets_it(
 
 
 @pytest.mark.parametrize(
-    "workflow_id", ["{}", *(pytest.param(each, marks=pytest.mark.needs("time")) for each in OTHER_IDS)]
+    "workflow_id", ["{}", *(pytest.param(each, marks=pytest.mark.tier("all")) for each in OTHER_IDS)]
 )
 async def test_routes_and_alerts_find_the_run(client, script, apis, user_cluster, start, workflow_id):
     api, asking = apis.one(), apis.one(alert_action=AlertAction.REQUIRE_APPROVAL)
@@ -110,7 +110,7 @@ async def test_routes_and_alerts_find_the_run(client, script, apis, user_cluster
         assert (await api.get(f"/v1/replacements/{name}/audit")).json()["replacement"]["run_id"] == run.run_id
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_recovery_shows_commands_that_answer_it(client, script, terminal, api, user_cluster, start):
     script_recovery(script)
     async with working(client, script):

@@ -10,7 +10,7 @@ from tests.support.encryption import encrypting, line
 from tests.support.terminal import until_it_said_something, working
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_commands_work_with_the_keys_and_name_a_missing_key(
     client, terminal, script, user_cluster, tmp_path
 ):

@@ -160,7 +160,7 @@ async def test_warnings_printed_text_and_uncaught_errors_are_logged(name: str) -
 
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
 @pytest.mark.parametrize("has_metrics", [False, True])
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_the_sdk_s_lines_of_a_worker_that_loses_temporal(
     tmp_path: Path, control_plane: ControlPlane, has_metrics: bool
 ) -> None:
@@ -185,7 +185,7 @@ async def test_the_sdk_s_lines_of_a_worker_that_loses_temporal(
         assert await worker.exit_code() == 0
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_uvicorn_s_and_the_sdk_s_lines_of_an_api_that_loses_temporal(
     tmp_path: Path, token_file: dict[str, str]
 ) -> None:

@@ -51,7 +51,7 @@ async def test_a_wrong_confirm_declines(client, terminal, script, user_cluster):
     assert "stop_clients" not in script.calls
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("typed", "code"), [("kube-etcd", 0), ("", 3)])
 async def test_a_mistyped_name_is_asked_for_again(
     client, server, script, user_cluster, tmp_path, typed, code
@@ -74,7 +74,7 @@ async def test_a_dry_run_prints_the_plan_and_the_command(client, terminal, scrip
     assert answer.out.endswith(f"  replace-etcd recover {user_cluster} --source kube-etcd-2\n")
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_refused_plan_shows_its_refusal_once(client, terminal, script, user_cluster):
     refusal = Check(
         name="source", verdict=Verdict.REFUSE, evidence="no data can be restored", way_out="name a file"
@@ -88,7 +88,7 @@ async def test_a_refused_plan_shows_its_refusal_once(client, terminal, script, u
     assert "will" not in answer.out
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_user_cluster_names_its_recovery_before_its_held_replacement(
     client, terminal, script, user_cluster
 ):

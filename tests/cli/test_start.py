@@ -178,7 +178,7 @@ async def test_missing_worker_is_reported_immediately(caller: Caller) -> None:
     assert described.run_id == answer.json["run_id"]
 
 
-@pytest.mark.parametrize("had_worker", [False, pytest.param(True, marks=pytest.mark.needs("time"))])
+@pytest.mark.parametrize("had_worker", [False, pytest.param(True, marks=pytest.mark.tier("all"))])
 async def test_plan_that_no_worker_takes_fails_and_leaves_no_run(
     client: Client, caller: Caller, had_worker: bool
 ) -> None:

@@ -74,7 +74,7 @@ async def test_watch_survives_a_short_outage_of_temporal(
     assert "Temporal answers again" in answer.out
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
     client: Client, server: TemporalServer, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:

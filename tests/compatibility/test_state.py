@@ -97,7 +97,7 @@ async def test_each_record_keeps_its_values(stored, interrupted):
         assert [*changes(json.loads(released[RECORD]), json.loads(now[RECORD]), "record", values=True)] == []
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted):
     runner = UnsandboxedWorkflowRunner()
     async with Worker(product.client, task_queue="test", workflows=[Preflights], workflow_runner=runner):
@@ -129,7 +129,7 @@ async def results(product):
     return await finish(product, ("uc-draining", "uc-removed"))
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_resumed_replacement_ends_in_the_same_state_as_an_uninterrupted_one(product, results):
     assert {result["outcome"] for result in results.values()} == {"replaced"}
     for name in results:
@@ -142,14 +142,14 @@ async def objects_of(product, namespace):
     return await user_cluster.read_cluster_state(product.kube, namespace, node, members=(), on_disk=())
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_status_and_list_print_what_they_did(product, results, released):
     now = await answers_of(product, ["list", "status uc-draining"])
     assert [*changes(released["list"], now["list"], "list")] == []
     assert [*changes(released["status uc-ended"], now["status uc-draining"], "status")] == []
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, results, released):
     head = released["audit verify"]["head"]
     before = {command: released[command] for command in ("audit list --plans", "audit show uc-ended")}
@@ -160,7 +160,7 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, r
     assert [*changes(before, now, "answers", values=True)] == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_replacement_interrupted_in_any_other_phase_is_finished(product, results, interrupted):
     others = await finish(product, interrupted - results.keys())
     assert {name: result["outcome"] for name, result in others.items()} == dict.fromkeys(others, "replaced")

@@ -30,7 +30,7 @@ from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.waiting import until
 
 COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070"}
-TIME = pytest.mark.needs("time")
+TIME = pytest.mark.tier("all")
 REPOSITORY = Path(__file__).parents[2]
 WORKER, API = "worker", "api"
 
@@ -78,7 +78,8 @@ def migrate(url, code, folder):
     )
 
 
-@pytest.mark.needs("minutes", "namespaces", "git")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("namespaces", "git")
 @pytest.mark.parametrize(
     ("release", "shapes"),
     [
@@ -147,7 +148,8 @@ async def is_removed(product, run):
     return any(step.name == "remove_member" for step in (await product.progress(run)).steps)
 
 
-@pytest.mark.needs("minutes", "git")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("git")
 @pytest.mark.parametrize("release", ["0.1.0", pytest.param("0.2.0", marks=TIME)])
 def test_both_releases_use_one_audit_at_the_same_time(released, tmp_path):
     """The old one begins the database, this one opens it, and the old one reads what this one has written."""

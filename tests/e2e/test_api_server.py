@@ -102,10 +102,10 @@ async def _has_failed(handle: Handle) -> bool:
 @pytest.mark.parametrize(
     ("steps", "kubernetes"),
     [
-        pytest.param(WORST, *REAL.values, marks=[*REAL.marks, pytest.mark.needs("time")]),
-        pytest.param(WORST, "simulated", marks=pytest.mark.needs("time")),
-        pytest.param(STEPS, "simulated", marks=pytest.mark.needs("time")),
-        pytest.param(STEPS, *REAL.values, marks=[*REAL.marks, pytest.mark.needs("time")]),
+        pytest.param(WORST, *REAL.values, marks=[*REAL.marks, pytest.mark.tier("all")]),
+        pytest.param(WORST, "simulated", marks=pytest.mark.tier("all")),
+        pytest.param(STEPS, "simulated", marks=pytest.mark.tier("all")),
+        pytest.param(STEPS, *REAL.values, marks=[*REAL.marks, pytest.mark.tier("all")]),
     ],
     ids=["the worst steps-real", "the worst steps-simulated", "every step-simulated", "every step-real"],
 )
@@ -126,7 +126,7 @@ async def test_run_survives_api_server_kills_during_steps(
     assert len(met) >= len(steps) - 3, set(steps) - met
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize("step", ["join_existing_on_delete", "evict_failed_pod", "remove_member"])
 async def test_run_survives_an_api_server_that_hangs_until_an_attempt_times_out(
@@ -145,7 +145,7 @@ async def test_run_survives_an_api_server_that_hangs_until_an_attempt_times_out(
         replaced(result, await product.judgement())
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_run_survives_a_slow_api_server(tmp_path: Path, kubernetes: str) -> None:
     """Every answer takes up to a second and a half, from the beginning to the end."""
@@ -169,7 +169,7 @@ async def _stutter(lab: LabClient) -> None:
         await asyncio.sleep(0.3)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [REAL])
 @pytest.mark.parametrize("step", ["preflight", "evict_failed_pod", "remove_member"])
 async def test_run_survives_an_overloaded_api_server(tmp_path: Path, kubernetes: str, step: str) -> None:
@@ -190,7 +190,7 @@ async def test_run_survives_an_overloaded_api_server(tmp_path: Path, kubernetes:
         replaced(result, await product.judgement())
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(
     "command",
@@ -210,7 +210,7 @@ async def test_run_survives_an_interrupted_exec(tmp_path: Path, kubernetes: str,
     assert rule.met == 1
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(("node", "step"), [("node-2", "create_utility_pod"), ("node-1", "promote_member")])
 async def test_run_survives_a_node_that_becomes_not_ready(
@@ -236,7 +236,7 @@ async def _is_silent(product: ProductHarness, name: str) -> bool:
     return not node_is_ready(node)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [REAL])
 async def test_invalid_token_is_reported_and_a_worker_with_a_new_token_continues(
     tmp_path: Path, kubernetes: str

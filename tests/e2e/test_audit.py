@@ -47,7 +47,7 @@ async def command(environment: dict[str, str], *words: str) -> str:
     return out.decode()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_terminated_run_and_the_next_run_are_both_audited(
     tmp_path: Path,
 ) -> None:
@@ -98,7 +98,7 @@ async def test_terminated_run_and_the_next_run_are_both_audited(
         store.close()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_unreachable_store_blocks_no_run_and_is_updated_when_it_returns(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("a file where the store's folder should be")
     environment = settings(tmp_path)

@@ -236,7 +236,7 @@ def whole(report: LabReport, old_member_id: str) -> None:
     assert old_member_id not in {member.id for member in report.members}
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("behind", "phase", "kubernetes"),
     [
@@ -254,7 +254,7 @@ async def test_instructions_roll_back_before_the_removal(
         await led_back(product, Person(product, tmp_path))
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_instructions_finish_an_interrupted_rollback(tmp_path: Path) -> None:
     """The instructions are followed twice: every step is idempotent."""
 
@@ -269,7 +269,7 @@ async def test_instructions_finish_an_interrupted_rollback(tmp_path: Path) -> No
         await led_back(product, person)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_instructions_carry_out_a_removal_that_was_never_sent(tmp_path: Path) -> None:
     """The record says `removing`, but the member is still listed; the instructions are followed twice."""
     async with stopped(Stop(command="member remove"), tmp_path) as product:
@@ -286,11 +286,11 @@ async def test_instructions_carry_out_a_removal_that_was_never_sent(tmp_path: Pa
     [
         pytest.param(
             *(Stop(behind="clean_data_directory"), Phase.CLEANING, "real", {}),
-            marks=[*REAL.marks, pytest.mark.needs("minutes")],
+            marks=[*REAL.marks, pytest.mark.tier("ci")],
             id="cleaning",
         ),
         *(
-            pytest.param(stop, phase, "simulated", fields, id=phase.value, marks=pytest.mark.needs("time"))
+            pytest.param(stop, phase, "simulated", fields, id=phase.value, marks=pytest.mark.tier("all"))
             for stop, phase, fields in (
                 (Stop(behind="add_member"), Phase.ADDING, {}),
                 (Stop(command="member promote"), Phase.REJOINING, LEARNER),
@@ -309,7 +309,7 @@ async def test_instructions_lead_to_three_voters_after_the_removal(
         await led_forward(product, Person(product, tmp_path), record.member_id)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("behind", "outcome"),
     [("note_hold", None), ("close_replacement_record", Outcome.LEFT_INCOMPLETE)],
@@ -332,7 +332,7 @@ async def test_instructions_finish_a_replacement_left_incomplete(
         await led_forward(product, Person(product, tmp_path), record.member_id)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_person_takes_over_from_a_worker_that_was_killed(tmp_path: Path) -> None:
     """The worker is killed during the restart of the replaced pod."""
     async with product_in_lab(LabOptions(), tmp_path) as product:

@@ -11,7 +11,7 @@ from lab.options import LabOptions
 from replace_etcd.temporal.replacements import has_worker
 from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, until
 
-pytestmark = pytest.mark.needs("time")
+pytestmark = pytest.mark.tier("all")
 COMMANDS = ("discover", "survey", "doctor", "plan --verbose")
 # The record has one name for every product, because the janitor and the worker's role find it by that name.
 FOREIGN = re.compile(

@@ -27,7 +27,7 @@ async def started_with(product: ProductHarness) -> set[str]:
     return {name for pod in pods if pod for name in names_in(pod["spec"], "kube-etcd")}
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_everything_is_rolled_back_before_the_removal(tmp_path: Path) -> None:
     async with product_in_lab(LAB, tmp_path) as product:
         before = await config_maps(product)
@@ -42,7 +42,7 @@ async def test_everything_is_rolled_back_before_the_removal(tmp_path: Path) -> N
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_next_worker_recreates_a_deleted_copy_before_the_new_member_starts(tmp_path: Path) -> None:
     """Without the copy, the pod would wait forever."""
     async with product_in_lab(LAB, tmp_path) as product:

@@ -139,7 +139,7 @@ def exports(demo: Demo) -> dict[str, str]:
     return dict(variable.split("=", 1) for _, variable in words)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_the_demo_replaces_the_member_and_reports(
     demo: Demo, tmp_path_factory: pytest.TempPathFactory, kubernetes: str
@@ -158,7 +158,7 @@ async def test_the_demo_replaces_the_member_and_reports(
     leaves_nothing(demo)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_the_demo_recovers_a_lost_quorum(demo: Demo) -> None:
     await demo.start("--fault", "quorum", "--kubernetes", "simulated")
     assert await demo.end() == 0, demo.text
@@ -166,7 +166,7 @@ async def test_the_demo_recovers_a_lost_quorum(demo: Demo) -> None:
     leaves_nothing(demo)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_demo_lists_its_programs_and_ctrl_c_ends_them(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
@@ -178,7 +178,7 @@ async def test_demo_lists_its_programs_and_ctrl_c_ends_them(demo: Demo) -> None:
     await interrupted_cleanly(demo)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("moment", ["Temporal answers", "three nodes are registered"])
 async def test_ctrl_c_leaves_nothing_behind(demo: Demo, moment: str) -> None:
     await demo.start()
@@ -186,7 +186,7 @@ async def test_ctrl_c_leaves_nothing_behind(demo: Demo, moment: str) -> None:
     await interrupted_cleanly(demo)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_killing_the_demo_ends_its_processes(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
@@ -195,7 +195,7 @@ async def test_killing_the_demo_ends_its_processes(demo: Demo) -> None:
     assert demo.processes() == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
     await demo.start(
         "--keep", "--drain", "replica", "--pdb", "keep", "--fault", "wipe", "--replica", "leader"
@@ -210,7 +210,7 @@ async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
     leaves_nothing(demo)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_dead_worker_is_reported_with_its_last_output(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
@@ -222,7 +222,7 @@ async def test_dead_worker_is_reported_with_its_last_output(demo: Demo) -> None:
     leaves_nothing(demo)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_lab_start_failure_is_reported_in_one_sentence(
     demo: Demo, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

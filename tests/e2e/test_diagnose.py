@@ -23,7 +23,6 @@ from tests.support.product import product_in_lab
 from tests.support.way_out import carries_out, paste
 
 pytestmark = pytest.mark.needs("namespaces")
-SLOW = pytest.mark.needs("time", "kubectl")
 QUESTIONS = {"endpoint status", "endpoint hashkv", "member list", "alarm list"}
 QUOTA = 4 * 2**20
 
@@ -90,7 +89,8 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
     assert {" ".join(each[1:3]) for each in commands if each[0] != "cat"} == QUESTIONS
 
 
-@SLOW
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @carries_out("survey.next_step.next_step")
 async def test_the_next_command_replaces_the_member(tmp_path):
     async with product_in_lab(LabOptions(), tmp_path) as product:
@@ -117,10 +117,17 @@ async def fill_with_live_data(own):
         await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
 
 
-@pytest.mark.needs("minutes", "kubectl")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
     "release",
-    ["", *(pytest.param(each, marks=pytest.mark.needs("time", f"etcd-{each}")) for each in ("3.5", "3.6"))],
+    [
+        "",
+        *(
+            pytest.param(each, marks=[pytest.mark.tier("all"), pytest.mark.needs(f"etcd-{each}")])
+            for each in ("3.5", "3.6")
+        ),
+    ],
 )
 @carries_out("diagnosis.alarms.way_to_free_space")
 async def test_a_full_database(tmp_path, release):
@@ -154,7 +161,8 @@ async def test_a_full_database(tmp_path, release):
         assert await own.restarts() == before
 
 
-@SLOW
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @carries_out("diagnosis.alarms.way_to_end_corrupt_alarm")
 async def test_alarms_that_no_member_explains(tmp_path):
     async with lab_backend(LabOptions()) as backend:
@@ -169,7 +177,8 @@ async def test_alarms_that_no_member_explains(tmp_path):
             await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
 
-@SLOW
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @carries_out("diagnosis.expiry._way_to_renew")
 async def test_expired_certificates(tmp_path):
     """The lab's own nodes update a Secret's files only for a new pod, so the pods are deleted where a kubelet would."""
@@ -198,7 +207,8 @@ async def test_expired_certificates(tmp_path):
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
 
-@SLOW
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @carries_out("diagnosis.never_formed._with_restart")
 async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(tmp_path):
     async with lab_backend(LabOptions()) as backend:
@@ -214,7 +224,8 @@ async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(tmp_path):
         await own.when(is_healthy)
 
 
-@SLOW
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @carries_out("diagnosis.never_formed.way_to_form")
 async def test_a_cluster_that_never_formed_for_its_service(tmp_path):
     async with lab_backend(LabOptions()) as backend:

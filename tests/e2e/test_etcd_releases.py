@@ -33,7 +33,7 @@ from tests.support.product import WITHIN, nothing_lost, product_behind_proxy, pr
 from tests.support.records import record
 from tests.support.scripted_etcd import NAMES
 
-pytestmark = pytest.mark.needs("time")
+pytestmark = pytest.mark.tier("all")
 RELEASES = pytest.mark.parametrize(
     "binaries", [distributed_etcd_folder(), *etcd_assets()], ids=lambda folder: folder.name
 )

@@ -22,7 +22,7 @@ from tests.support.other_objects import pod_on, refused, said_of
 from tests.support.product import NAMESPACE, REAL, as_before, product_in_lab, replaced
 from tests.support.way_out import carries_out, carry_out, commands_in
 
-pytestmark = [pytest.mark.needs("minutes", "namespaces")]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces")]
 FAILED = "kube-etcd-1"
 PEER_URL = f"https://{FAILED}.kube-etcd:2380"
 WITHIN = 120
@@ -140,7 +140,7 @@ async def added_and_never_started(harness):
     assert plan.target.added_member_id == added.id
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", [(), ("--learner",)])
 async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kind):
     """The vendor's runbook adds the member before the directory is emptied, and a person may stop there."""
@@ -157,7 +157,8 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kin
     replaced(result, report)
 
 
-@pytest.mark.needs("time", "kubectl")
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @carries_out("preflight.members.failed_member._one_at_a_time")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
@@ -180,7 +181,8 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     assert [member.healthy for member in report.members] == [True] * 5
 
 
-@pytest.mark.needs("time", "kubectl")
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("kubernetes", [REAL])
 async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path, kubernetes):
     """The new member must not be removed, and has not recovered; if somebody removes it, the next run adds it again."""

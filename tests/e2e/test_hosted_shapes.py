@@ -40,7 +40,7 @@ def parameters() -> list[Any]:
             kubernetes,
             id=f"{shape}-{kubernetes}",
             marks=[
-                pytest.mark.needs("minutes" if (shape, kubernetes) in IN_CI else "time"),
+                pytest.mark.tier("ci" if (shape, kubernetes) in IN_CI else "all"),
                 *(REAL.marks if kubernetes == "real" else []),
             ],
         )

@@ -111,7 +111,7 @@ async def reset(product: ProductHarness, run: Run) -> Run:
     return product.client.get_workflow_handle(run.id, run_id=again, result_type=ReplacementResult)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_run_terminated_during_the_drain_is_rolled_back_by_the_schedule(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
         run = await draining(product)
@@ -126,7 +126,7 @@ async def test_a_run_terminated_during_the_drain_is_rolled_back_by_the_schedule(
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_run_terminated_after_the_removal_is_left_in_a_safe_state_and_resumed(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
         await product.destroy()
@@ -147,7 +147,7 @@ async def test_run_terminated_after_the_removal_is_left_in_a_safe_state_and_resu
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_running_or_reset_workflow_is_not_touched(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **EVERY_SECOND) as product:
         run = await draining(product)
@@ -169,7 +169,7 @@ async def test_running_or_reset_workflow_is_not_touched(tmp_path: Path) -> None:
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_record_of_another_temporal_is_restored_only_on_explicit_take_over(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **NO_SCHEDULE) as product:
         run = await draining(product)
@@ -203,7 +203,7 @@ async def elsewhere(product: ProductHarness, directory: Path) -> AsyncIterator[C
             await worker.stop(grace=5.0)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_only_one_of_two_concurrent_janitors_restores(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path, **NO_SCHEDULE) as product:
         run = await draining(product)

@@ -17,7 +17,7 @@ from tests.support.product import NAMESPACE, as_before, nothing_lost, product_in
 from tests.support.waiting import until
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("shape", ["bitnami", "k0smotron"])
 async def test_member_that_the_image_added_but_never_started_is_replaced(tmp_path: Path, shape: str) -> None:
     """The pod hangs after that; the added member is never started, and the image adds another one in the end."""
@@ -52,7 +52,7 @@ KUBERMATIC = LabOptions(shape="kubermatic")
 """Its controller resets StatefulSet and PodDisruptionBudget, so nothing protects the survivors but what it wants."""
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_second_worker_continues_after_the_first_dies_past_the_removal(tmp_path: Path) -> None:
     """After a minute no pod is Ready, because each asks for all members, and none can be evicted."""
     async with product_in_lab(KUBERMATIC, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
@@ -76,7 +76,7 @@ async def test_second_worker_continues_after_the_first_dies_past_the_removal(tmp
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_stop_before_the_removal_leaves_the_member_that_failed(tmp_path: Path) -> None:
     """Its pod was deleted, and the next one starts on the old data."""
     async with product_in_lab(KUBERMATIC, tmp_path) as product:

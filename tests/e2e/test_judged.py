@@ -13,7 +13,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.needs("namespaces")]
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_judge_detects_an_unreplaced_member_and_a_killed_survivor() -> None:
     async with running_lab(LabOptions()) as lab:
         with pytest.raises(AssertionError) as found:

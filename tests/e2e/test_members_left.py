@@ -18,7 +18,7 @@ from tests.support.recovery import approve, next_question, recover, start_recove
 from tests.support.repetition import repeating_worker
 from tests.support.way_out import carries_out, check_of
 
-pytestmark = pytest.mark.needs("namespaces", "time")
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces")]
 PODS = [f"kube-etcd-{ordinal}" for ordinal in range(5)]
 
 

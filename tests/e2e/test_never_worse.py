@@ -20,7 +20,7 @@ from tests.support.resets import reset_to, tasks_that_scheduled
 BACK_UP = "back_up_pod_disruption_budget"
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_drain_that_is_blocked_is_rolled_back(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
@@ -36,7 +36,7 @@ async def test_a_drain_that_is_blocked_is_rolled_back(tmp_path: Path) -> None:
     assert {member.id for member in report.members} == {member.id for member in result.plan.members}  # type: ignore[union-attr]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_cancel_during_the_drain_rolls_everything_back(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
@@ -54,7 +54,7 @@ async def test_cancel_during_the_drain_rolls_everything_back(tmp_path: Path) -> 
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_run_cancelled_right_after_a_reset_rolls_everything_back(
     tmp_path: Path,
 ) -> None:
@@ -80,7 +80,7 @@ async def test_run_cancelled_right_after_a_reset_rolls_everything_back(
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_second_worker_continues_after_the_first_is_killed_past_the_removal(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         await product.destroy()
@@ -93,7 +93,7 @@ async def test_second_worker_continues_after_the_first_is_killed_past_the_remova
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_flag_stays_existing_and_reason_is_recorded_if_the_new_member_cannot_join(
     tmp_path: Path,
 ) -> None:

@@ -38,7 +38,8 @@ async def is_accepted(kubectl, removal):
     return True
 
 
-@pytest.mark.needs("time", "namespaces", "kubectl", "etcd-3.5")
+@pytest.mark.tier("all")
+@pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")
 async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):
     async with product_behind_proxy(tmp_path) as product:
         assert (await product.etcdctl(FAILED, "put", "damaged", "as-written")).exit_code == 0

@@ -31,7 +31,7 @@ from tests.support.product import (
 from tests.support.worker_account import identity, product_with_account
 
 NODE, ELSEWHERE = "node-2", "node-3"
-TIME = pytest.mark.needs("time")
+TIME = pytest.mark.tier("all")
 Run = WorkflowHandle[Any, ReplacementResult]
 READ_A_CLASS = Right("get", "storage.k8s.io", "storageclasses")
 """The lab's volumes have none."""
@@ -100,7 +100,8 @@ async def until_joining(product: ProductHarness) -> None:
             await asyncio.sleep(0.2)
 
 
-@pytest.mark.needs("minutes", "kubectl")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("kubernetes", [REAL])
 async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_kept(
     tmp_path: Path, kubernetes: str
@@ -137,7 +138,7 @@ async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_ke
     assert any(volume_of(failed) in left for left in result.left)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=TIME), REAL])
 async def test_new_member_lost_with_its_node_is_replaced_too(tmp_path: Path, kubernetes: str) -> None:
     """The hold names the remedy, and the remedy completes the replacement."""
@@ -180,7 +181,7 @@ async def goes_on(product: ProductHarness, run: Run, end: str) -> Run:
     return await product.start(new_volume=True)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("end", ["abandon", "terminate", "retry"])
 async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: Path, end: str) -> None:
     """A member is already removed, so the flag is not restored to `new` during a question or after a failure."""

@@ -19,7 +19,8 @@ from tests.support.way_out import commands_in
 STRATEGIC = "application/strategic-merge-patch+json"
 
 
-@pytest.mark.needs("time", "kubectl", "etcd-3.5")
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl", "etcd-3.5")
 async def test_probe_that_restarts_the_new_member_is_reported_during_the_wait(tmp_path: Path) -> None:
     """Only the new member has the probe, since no pod was restarted for it; what the wait says ends it.
 
@@ -54,7 +55,7 @@ async def test_probe_that_restarts_the_new_member_is_reported_during_the_wait(tm
     assert said_of(result.plan, "probes of new pods")[0] is Verdict.WARN
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_path: Path) -> None:
     """The Service hides the member until it is in sync, but the leader sends the snapshot to its DNS name."""
     probe = {"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1}
@@ -79,7 +80,7 @@ async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_pa
     assert not after["metadata"].get("annotations")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_leftover_partition_is_kept_and_restarts_no_survivor(tmp_path: Path) -> None:
     """The rollout never ends: only the last pod has the new template, and the replaced pod gets it, too."""
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}

@@ -33,7 +33,7 @@ async def refusal(product: ProductHarness, **fields: object) -> dict[str, str]:
     return {check.name: check.evidence for check in result.plan.refusals}
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_preflight_changes_nothing_and_refusals_name_their_evidence(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         before = await versions(product)

@@ -55,7 +55,7 @@ def permissions(plan: Plan) -> Check:
     return check
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 @KUBERNETES
 async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path, kubernetes: str) -> None:
     """Another replacement has the node at first: waiting for it is the only thing that watches a node.
@@ -102,7 +102,7 @@ async def _watches_a_node(who: Identity) -> bool:
     return any((e["verb"], e["objectRef"]["resource"]) == ("watch", "nodes") for e in who.entries())
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @KUBERNETES
 async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, kubernetes: str) -> None:
     """The preflight may not list the node's other pods, and reports that."""
@@ -127,7 +127,7 @@ async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, 
     assert unused == {EXEC_FROM_1_35, AFTER_A_WATCH, watch_of_a_node}
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @KUBERNETES
 async def test_rollbacks_and_the_janitor_need_no_other_right(tmp_path: Path, kubernetes: str) -> None:
     """Cancelled in the drain, terminated in the drain and restored by the Schedule, then carried out."""
@@ -157,7 +157,7 @@ async def _restored(product: ProductHarness) -> bool:
     return await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE) is None
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @KUBERNETES
 @pytest.mark.parametrize(("drain", "shapes"), [("node", ()), ("replica", IN_CONFIG_MAP)])
 async def test_preflight_names_each_missing_right(

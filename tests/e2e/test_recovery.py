@@ -8,7 +8,7 @@ from tests.support.product import NAMESPACE, running_product
 from tests.support.recovery import recover, workloads
 from tests.support.repetition import repeating_worker
 
-pytestmark = pytest.mark.needs("namespaces", "time")
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces")]
 
 
 async def test_every_change_and_every_step_can_be_repeated(tmp_path):

@@ -15,7 +15,7 @@ from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, produ
 from tests.support.recovery import approve, next_question, start_recovery, workloads
 from tests.support.way_out import carries_out, check_of, paste
 
-pytestmark = pytest.mark.needs("namespaces", "kubernetes", "etcd-3.5", "time")
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "kubernetes", "etcd-3.5")]
 
 
 async def recovery(product, workflow_id=f"recover-etcd.{NAMESPACE}"):

@@ -72,7 +72,7 @@ async def owner_says(harness: ActivityHarness, status: Any, *, v2: bool = False)
     await say({"conditions": [READY], "observedGeneration": None}, v2=False)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_all_refusals_are_shown_together_and_disappear_once_fixed(
     tmp_path: Path, kubernetes: str

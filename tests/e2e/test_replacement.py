@@ -31,10 +31,10 @@ async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) ->
 @pytest.mark.parametrize(
     "line",
     [
-        pytest.param("3.4", marks=pytest.mark.needs("etcd-3.4", "minutes")),
-        pytest.param("3.5", marks=pytest.mark.needs("etcd-3.5", "time")),
-        pytest.param("3.6", marks=pytest.mark.needs("etcd-3.6", "time")),
-        pytest.param("3.7", marks=pytest.mark.needs("etcd-3.7", "time")),
+        pytest.param("3.4", marks=[pytest.mark.tier("ci"), pytest.mark.needs("etcd-3.4")]),
+        pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")]),
+        pytest.param("3.6", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.6")]),
+        pytest.param("3.7", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.7")]),
     ],
 )
 async def test_replacement_works_on_every_etcd_release_line(tmp_path: Path, line: str) -> None:
@@ -55,7 +55,7 @@ async def test_replacement_works_on_every_etcd_release_line(tmp_path: Path, line
     assert promoted.note.endswith("is a voter")
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_the_new_member_of_etcd_3_5_1_joins_as_a_voter(tmp_path: Path) -> None:
     """Where ETCD_ASSETS is set, the other tests run a release whose new member joins as a learner."""
     async with product_in_lab(LabOptions(etcd=distributed_etcd_folder()), tmp_path) as product:

@@ -45,7 +45,7 @@ def links_in(home: Path) -> list[Path]:
     return list(home.glob(".local/state/replace-etcd/local/*/snapshots/recover-etcd.*"))
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [REAL])
 @pytest.mark.parametrize("source", [KEPT, SAVED])
 async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(

@@ -37,7 +37,7 @@ FLAGS = (
 START = f"echo secret,ann,1 >/tmp/tokens; exec kube-apiserver {' '.join(FLAGS)}"
 API = ("kubectl", "--server=https://127.0.0.1:6443", "--insecure-skip-tls-verify", "--token=secret")
 CLIENTS = {"kube-apiserver": 1, "gke-master-etcd-maintenance": 1}
-pytestmark = [pytest.mark.needs("namespaces", "kubernetes", "kubectl", "etcd-3.5", "time")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "kubernetes", "kubectl", "etcd-3.5")]
 
 
 def newest_etcd() -> Path:
@@ -99,7 +99,7 @@ def scaled(audit_log: Path) -> list[tuple[str, int]]:
     ]
 
 
-@pytest.mark.parametrize("etcd", ["newest", pytest.param("3.5.1", marks=pytest.mark.needs("time"))])
+@pytest.mark.parametrize("etcd", ["newest", pytest.param("3.5.1", marks=pytest.mark.tier("all"))])
 async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path, etcd: str) -> None:
     folder = newest_etcd() if etcd == "newest" else distributed_etcd_folder()
     options = LabOptions(

@@ -228,7 +228,8 @@ async def searched(tmp_path, receiver, audit, tokens, replace, options, destroye
     return places
 
 
-@pytest.mark.needs("minutes", "namespaces")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("namespaces")
 async def test_a_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver, audit, tokens) -> None:
     """This holds for a complete replacement, and for one that is refused because every member is healthy."""
 
@@ -240,7 +241,8 @@ async def test_a_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver,
     await searched(tmp_path, receiver, audit, tokens, replace, LabOptions())
 
 
-@pytest.mark.needs("time", "namespaces")
+@pytest.mark.tier("all")
+@pytest.mark.needs("namespaces")
 async def test_failed_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver, audit, tokens) -> None:
     """This etcd asks for a password, too."""
     budget = BLOCKING["metadata"]

@@ -26,7 +26,7 @@ MARK = "replace-etcd/"
 ETCD_PODS = {"matchLabels": {"app": "kube-etcd"}}
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 @pytest.mark.parametrize(
     "shapes", [IN_COMMAND, *((name,) for name in SHAPES if name != "network-disks")], ids="+".join
@@ -42,7 +42,7 @@ async def test_member_is_replaced_in_each_supported_shape(
     replaced(result, report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_member_is_replaced_on_a_shared_node_under_a_controller_owned_pdb(
     tmp_path: Path, kubernetes: str
@@ -116,8 +116,8 @@ async def counted(admin: KubeClient) -> bool:
     return bool(found.get("status", {}).get("currentHealthy") == 3)
 
 
-@pytest.mark.needs("minutes")
-@pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=pytest.mark.needs("time")), REAL])
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=pytest.mark.tier("all")), REAL])
 async def test_unsupported_shape_is_refused(kubernetes: str) -> None:
     """Several shapes at once, since a plan takes some seconds; each refusal disappears once its remedy is applied."""
     shapes = ("network-disks", "soft-anti-affinity", "on-delete")

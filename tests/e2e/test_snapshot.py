@@ -206,7 +206,7 @@ async def kept_and_restored(prepared: PreparedSnapshot, directory: Path, etcd: P
     return snapshot
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
@@ -214,7 +214,7 @@ async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
     assert snapshot.size > DATABASE
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", LABS)
 async def test_snapshot_works_on_other_etcd_releases_and_a_real_control_plane(
     kind: dict[str, str], tmp_path: Path
@@ -228,7 +228,7 @@ async def test_snapshot_works_on_other_etcd_releases_and_a_real_control_plane(
         await kept_and_restored(made, tmp_path, etcd)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_snapshot_is_never_held_in_memory_as_a_whole(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -243,20 +243,20 @@ async def test_snapshot_is_never_held_in_memory_as_a_whole(
     assert peak < DATABASE // 4
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_snapshot_is_reported_as_skipped_without_a_directory(prepared: PreparedSnapshot) -> None:
     taken = await prepared.take(None)
     assert taken.snapshot is None
     assert taken.note.startswith("skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_required_snapshot_is_refused_without_a_directory(prepared: PreparedSnapshot) -> None:
     with pytest.raises(SnapshotRefused, match="REPLACE_ETCD_SNAPSHOT_DIR is not set"):
         await prepared.take(None, required=True)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_broken_connection_leaves_no_file_and_the_next_attempt_starts_over(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -270,7 +270,7 @@ async def test_broken_connection_leaves_no_file_and_the_next_attempt_starts_over
     assert content_of(taken.snapshot)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_truncated_snapshot_is_not_kept(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -281,7 +281,7 @@ async def test_truncated_snapshot_is_not_kept(
     assert files(tmp_path) == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("attempt", "error"), [(1, SnapshotDamaged), (ATTEMPTS, SnapshotRefused)])
 async def test_checksum_mismatch_is_retried_and_finally_fails(
     prepared: PreparedSnapshot,
@@ -297,7 +297,7 @@ async def test_checksum_mismatch_is_retried_and_finally_fails(
     assert files(tmp_path) == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_too_little_room_in_the_pod_is_refused_with_numbers(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
@@ -312,7 +312,7 @@ async def test_too_little_room_in_the_pod_is_refused_with_numbers(
     assert files(tmp_path) == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_directory_that_is_gone_is_refused_before_anything_is_saved(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
@@ -321,7 +321,7 @@ async def test_a_directory_that_is_gone_is_refused_before_anything_is_saved(
     assert (await prepared.shell("ls /snapshot")).split() == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_disk_that_fills_up_meanwhile_is_refused_too(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -335,7 +335,7 @@ async def test_a_disk_that_fills_up_meanwhile_is_refused_too(
         await prepared.take(tmp_path)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_command_of_an_earlier_attempt_is_ended_and_its_files_are_removed(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
@@ -361,7 +361,7 @@ async def test_a_command_of_an_earlier_attempt_is_ended_and_its_files_are_remove
     assert (await running[1]).exit_code != 0
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_stale_attempt_keeps_no_file(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -378,7 +378,7 @@ async def test_stale_attempt_keeps_no_file(
     assert files(tmp_path) == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_cancelled_snapshot_leaves_no_file(
     prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -394,7 +394,7 @@ async def test_cancelled_snapshot_leaves_no_file(
     assert files(tmp_path) == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_other_pod_with_the_utility_pod_name_is_left_alone(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:
@@ -403,7 +403,7 @@ async def test_other_pod_with_the_utility_pod_name_is_left_alone(
     assert files(tmp_path) == []
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_replacement_keeps_a_snapshot_before_it_removes_anything(tmp_path: Path) -> None:
     directory = tmp_path / "snapshots"
     directory.mkdir()

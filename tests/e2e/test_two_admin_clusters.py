@@ -19,7 +19,7 @@ from tests.support.terminal import Terminal
 FAILED = {"berlin": "kube-etcd-1", "paris": "kube-etcd-2"}
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_user_clusters_of_the_same_name_are_repaired_at_the_same_time(tmp_path):
     async with running_temporal(tmp_path) as temporal, AsyncExitStack() as stack:
         client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)

@@ -20,7 +20,7 @@ REFUSED = {
 }
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeypatch):
     options = LabOptions(shape="kcp")
     async with activities_in_lab(options) as harness:

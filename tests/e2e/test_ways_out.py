@@ -276,8 +276,8 @@ SLOW = [
     "rows",
     [
         pytest.param(QUICK, id="quick"),
-        pytest.param(OTHERS, id="others", marks=pytest.mark.needs("time")),
-        pytest.param(SLOW, id="slow", marks=pytest.mark.needs("time")),
+        pytest.param(OTHERS, id="others", marks=pytest.mark.tier("all")),
+        pytest.param(SLOW, id="slow", marks=pytest.mark.tier("all")),
     ],
 )
 async def test_each_remedy_lets_the_plan_get_further(tmp_path, kubernetes, rows):
@@ -332,21 +332,21 @@ WITH_A_CONFIG_MAP = [
 ]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_each_remedy_works_for_options_in_a_config_map(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("options-in-config-map",))
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
         await run_rows(context, WITH_A_CONFIG_MAP)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, shapes=("network-disks",), spare_nodes=1)
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
         await run_rows(context, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @carries_out("preflight.members.failed_member._has_peer_url")
 async def test_member_with_unknown_peer_url_can_be_added_by_hand(tmp_path, kubernetes):
     """The template names no peer URL, and those of the survivors follow no common pattern."""
@@ -370,7 +370,7 @@ async def test_member_with_unknown_peer_url_can_be_added_by_hand(tmp_path, kuber
         assert check_of(await context.harness.plan(), "exactly one failed member").verdict is Verdict.OK
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @carries_out("preflight.members.survivors.check_statuses")
 async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path, kubernetes):
     """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""
@@ -406,7 +406,7 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path,
     assert (judgement.lost_writes, judgement.restarted) == (0, [earlier.name])
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @carries_out("preflight.stateful_set.image_scripts._set")
 async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
     async with activities_in_lab(LabOptions(kubernetes=kubernetes, shape="bitnami")) as harness:
@@ -427,7 +427,7 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
         nothing_lost(await harness.lab.report())
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @carries_out(
     "preflight.stateful_set.rollout._stop_rollout", "kubernetes.edits.headless_service.way_to_restore"
 )
@@ -455,7 +455,7 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, k
         await context.harness.planned_target()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @carries_out("preflight.members.resume._wait_or_cancel", "preflight.objects._finish_first")
 async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
     async with product_in_lab(LabOptions(kubernetes=kubernetes), tmp_path) as product:

@@ -49,7 +49,7 @@ async def lose(product: ProductHarness, node: str) -> None:
         assert await break_lab(product.lab.layout.directory, None, node, "corrupt-wal") == Exit.OK
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_failed_replicas_are_found_and_replaced(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         failed = await product.destroy()
@@ -64,7 +64,7 @@ async def test_failed_replicas_are_found_and_replaced(tmp_path: Path) -> None:
     replaced(result, report)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confirmation(
     tmp_path: Path,
 ) -> None:
@@ -89,7 +89,7 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(tmp_path: Path) -> None:
     """The replica, whose disk was on that node, starts elsewhere on a new volume."""
     async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
@@ -107,7 +107,7 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
     as_before(report)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("where", "deleted"),
     [
@@ -146,7 +146,8 @@ async def test_replica_of_a_lost_node_is_found_by_its_volume(
     as_before(report)
 
 
-@pytest.mark.needs("time", "namespaces")
+@pytest.mark.tier("all")
+@pytest.mark.needs("namespaces")
 async def test_all_user_clusters_of_a_dead_node_recover_except_the_refused_one(
     tmp_path: Path,
 ) -> None:
@@ -178,7 +179,8 @@ async def test_all_user_clusters_of_a_dead_node_recover_except_the_refused_one(
         assert (await product.judgement()).judgement.lost_writes == 0
 
 
-@pytest.mark.needs("time", "kubectl")
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 async def test_plan_of_a_node_creates_nothing(tmp_path: Path) -> None:
     """With `imagePullPolicy: Always` a start needs a trial Pod. The API server's audit log shows every request."""
     async with (

@@ -20,7 +20,7 @@ from tests.support.lab.scratch_namespace import (
     revision_of,
     uid_of,
 )
-from tests.support.needs import some_of
+from tests.support.tiers import some_of
 
 Json = dict[str, Any]
 

@@ -21,7 +21,7 @@ from tests.support.lab.control_plane import run_control_plane
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, flag_of, is_going, is_ready, uid_of
 
-pytestmark = [pytest.mark.needs("kubernetes", "time")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("kubernetes")]
 Json = dict[str, Any]
 STEPS = 14
 PODS = [f"etcd-{ordinal}" for ordinal in range(3)]

@@ -11,7 +11,7 @@ from tests.support.local_mode import person
 from tests.support.waiting import until
 from tests.support.way_out import carries_out
 
-pytestmark = pytest.mark.needs("time")
+pytestmark = pytest.mark.tier("all")
 
 BEFORE, AFTER = "kube-etcd-1/eviction", "member add"
 LIMIT = 45

@@ -11,7 +11,7 @@ from replace_etcd.cli.exits import Exit
 APPROVAL = "Carry out this plan? [y/N]"
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_start_shows_the_plan_asks_and_replaces(ann, etcd):
     start = await ann.begins("start", "-n", etcd.namespace, terminal=True)
     await start.shows("kube-etcd-1")
@@ -40,7 +40,7 @@ async def test_start_shows_the_plan_asks_and_replaces(ann, etcd):
     assert ann.states == [state]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_without_a_terminal_or_without_yes_nothing_is_changed(ann, etcd):
     start = await ann.runs("start", "-n", etcd.namespace, "-o", "json", code=Exit.REFUSED)
     assert json.loads(start.out)["outcome"] == "declined"
@@ -52,7 +52,7 @@ async def test_without_a_terminal_or_without_yes_nothing_is_changed(ann, etcd):
     await etcd.is_untouched()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_an_answer_from_a_second_terminal_ends_the_question(ann, etcd):
     start = await ann.begins("start", "-n", etcd.namespace, terminal=True)
     await start.shows(APPROVAL)
@@ -63,7 +63,7 @@ async def test_an_answer_from_a_second_terminal_ends_the_question(ann, etcd):
     await etcd.is_untouched()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_yes_never_confirms_that_a_node_is_off(ann, failed):
     etcd = await failed(dead=True)
     start = await ann.runs("start", "-n", etcd.namespace, "--yes", code=Exit.REFUSED)
@@ -79,7 +79,7 @@ async def test_yes_never_confirms_that_a_node_is_off(ann, failed):
     assert "I pulled its plug" in (await ann.runs("audit", "show", "-n", etcd.namespace, "--json")).out
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_all_failed_members_are_replaced_under_one_approval_also_after_a_kill(ann, failed):
     one, other = await failed(), await failed()
     removal = one.hold("member add")

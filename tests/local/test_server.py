@@ -81,7 +81,7 @@ async def running_server(parent, *, private):
     raise AssertionError("the port of every server was in use")
 
 
-@pytest.mark.parametrize("private", [True, pytest.param(False, marks=pytest.mark.needs("time"))])
+@pytest.mark.parametrize("private", [True, pytest.param(False, marks=pytest.mark.tier("all"))])
 async def test_another_user_can_start_a_workflow_only_without_the_network_namespace(tmp_path, private):
     start = ("workflow", "start", "--type", "ReplaceEtcdReplica", "--task-queue", "q", "--workflow-id", "x")
     async with running_server(tmp_path, private=private) as (server, directory):
@@ -104,7 +104,7 @@ async def test_another_user_can_start_a_workflow_only_without_the_network_namesp
         assert (await client.count_workflows()).count == 0
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_without_a_network_namespace_the_person_must_be_the_only_user(ann):
     ann.program = [*WITHOUT_NAMESPACES, beside_python("kubectl-replace_etcd")]
     refused = await ann.runs("list", "-A", code=Exit.REFUSED)
@@ -116,7 +116,7 @@ async def test_without_a_network_namespace_the_person_must_be_the_only_user(ann)
     await asking.ends(Exit.OK)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_without_the_program_and_a_network_one_sentence_says_what_to_install(ann):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

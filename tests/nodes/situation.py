@@ -50,7 +50,7 @@ class Situation:
 
     def parameter(self):
         """The row as a parameter of a test."""
-        needs = pytest.mark.needs(*self.needs, "minutes" if self.in_ci else "all situations")
+        needs = [pytest.mark.needs(*self.needs), pytest.mark.tier("ci" if self.in_ci else "all")]
         return pytest.param(self, id=self.name, marks=needs)
 
 

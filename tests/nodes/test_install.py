@@ -24,7 +24,8 @@ from tests.support.product import replaced, running_product
 from tests.support.worker_account import Identity
 
 pytestmark = [
-    pytest.mark.needs("real nodes", "all situations", "helm"),
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes", "helm"),
     pytest.mark.asyncio(loop_scope="module"),
 ]
 

@@ -38,7 +38,8 @@ def _cgroups_file(pid):
         return ""
 
 
-@pytest.mark.needs("real nodes", "all situations")
+@pytest.mark.tier("all")
+@pytest.mark.needs("real nodes")
 async def test_a_killed_command_leaves_no_process_no_mount_and_no_cgroup(tmp_path):
     before, directory = machine(), tmp_path / "lab"
     script = OWNER.replace(

@@ -12,7 +12,11 @@ from tests.support.judged import judged
 from tests.support.lab.kubectl import KubectlError
 from tests.support.product import replaced
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 CHART = """
 apiVersion: v1

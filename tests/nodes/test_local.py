@@ -31,7 +31,8 @@ from tests.support.local_mode import person
 from tests.support.product import nothing_lost
 
 pytestmark = [
-    pytest.mark.needs("real nodes", "all situations", "git"),
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes", "git"),
     pytest.mark.asyncio(loop_scope="module"),
 ]
 

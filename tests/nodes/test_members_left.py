@@ -11,7 +11,11 @@ from tests.support.members_left import all_vote, leave, undisturbed
 from tests.support.recovery import recover
 from tests.support.way_out import carries_out, command_lines, paste
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 
 def on(series, shape=None):

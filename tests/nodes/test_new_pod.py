@@ -15,7 +15,11 @@ from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, res
 from tests.support.faults.observations import sightings
 from tests.support.way_out import paste
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 NODE = node_of(FAILED)
 SPEC = "/spec/template/spec"

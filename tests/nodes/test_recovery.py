@@ -22,7 +22,11 @@ from tests.support.recovery import approve, next_question, recover, start_recove
 from tests.support.way_out import carries_out, carry_out
 from tests.support.worker_account import Identity
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

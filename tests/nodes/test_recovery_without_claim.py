@@ -9,7 +9,11 @@ from tests.support.backends.real_nodes import eventually, probe, product_on_real
 from tests.support.recovery import approve, next_question, recover, start_recovery, workloads
 from tests.support.way_out import carries_out, carry_out
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 HOST_PATH = {"hostPath": {"path": "/mnt/etcd", "type": "DirectoryOrCreate"}}
 EMPTY_DIR = {"emptyDir": {}}

@@ -12,7 +12,11 @@ from tests.support.backends.real_nodes import CONTAINER, cli, eventually, settin
 from tests.support.meddling import into_the_drain, let_it_drain
 from tests.support.way_out import carries_out, command_lines, paste
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 ON_DELETE = {"type": "OnDelete"}
 OVERWRITE_LOG = (

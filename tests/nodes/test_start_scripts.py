@@ -6,7 +6,11 @@ from temporalio.client import WorkflowFailureError
 from tests.nodes.chart import Chart
 from tests.support.way_out import carries_out, check_of, paste
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 
 @pytest.mark.parametrize("state_in_config_map", [False, True])

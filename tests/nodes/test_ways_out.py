@@ -12,7 +12,11 @@ from tests.support.other_objects import named
 from tests.support.records import record
 from tests.support.way_out import carries_out, carry_out
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 REPAIRED = [
     Situation("out-of-memory", failures.out_of_memory),

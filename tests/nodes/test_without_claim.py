@@ -29,7 +29,11 @@ from tests.support.product import as_before, nothing_lost, replaced
 from tests.support.way_out import carries_out, check_of, paste
 from worker import working
 
-pytestmark = [pytest.mark.needs("real nodes", "all situations"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="module"),
+]
 
 PATH = "/mnt/etcd"
 POD = "/spec/template/spec"

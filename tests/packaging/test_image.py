@@ -11,7 +11,7 @@ OF_DOCTOR = "from activities.doctor import _version; print(_version())"
 IMPORTS = "import worker, replace_etcd.api.server, replace_etcd.monitoring.traces, psycopg"
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 def test_the_image_knows_its_version_and_has_the_command(tmp_path: Path) -> None:
     image = dockerfile.build(tmp_path)
     assert image.run(f"python -c '{IMPORTS}; {OF_DOCTOR}'") == f"{__version__}\n"

@@ -120,7 +120,8 @@ def installations(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-@pytest.mark.needs("git", "namespaces", "time")
+@pytest.mark.tier("all")
+@pytest.mark.needs("git", "namespaces")
 def test_an_installation_from_git_replaces_a_member_outside_the_checkout(
     installations: Path, tmp_path: Path
 ) -> None:
@@ -132,7 +133,8 @@ def test_an_installation_from_git_replaces_a_member_outside_the_checkout(
     holds(json.loads(report.read_text()))
 
 
-@pytest.mark.needs("git", "namespaces", "time")
+@pytest.mark.tier("all")
+@pytest.mark.needs("git", "namespaces")
 async def test_installations_from_a_wheel_and_an_egg_url_plan_a_replacement(
     installations: Path, tmp_path: Path
 ) -> None:

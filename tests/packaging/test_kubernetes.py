@@ -130,7 +130,8 @@ def cluster(tmp_path: Path) -> Iterator[AdminShell]:
         yield shell
 
 
-@pytest.mark.needs("kubectl", "minutes")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubectl")
 def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: AdminShell) -> None:
     account, *_ = commands_of("A process")
     cluster.run(account)
@@ -140,9 +141,10 @@ def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: Adm
     assert [*user["user"]] == ["tokenFile"]
 
 
-@pytest.mark.needs("kubectl", "minutes")
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
-    "way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm", "minutes"))]
+    "way", ["Kustomize", pytest.param("Helm", marks=[pytest.mark.tier("ci"), pytest.mark.needs("helm")])]
 )
 def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way: str) -> None:
     (commands,) = commands_of(way)
@@ -168,7 +170,8 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
         cluster.run("kubectl create --dry-run=server --filename -", json.dumps(pod))
 
 
-@pytest.mark.needs("kubectl", "helm", "time")
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl", "helm")
 def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> None:
     with_helm, beside_kustomize = commands_of("GKE on-prem")
     with pytest.raises(AssertionError, match="move it from userClusters to namespaces"):

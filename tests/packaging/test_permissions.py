@@ -133,7 +133,7 @@ def test_with_every_switch_off_only_the_required_permissions_remain(tool: str, t
     assert granted(installed(tool, tmp_path, [*SWITCHES], "store", "budget")) == required("store", "budget")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @EACH_TOOL
 @pytest.mark.parametrize("switch", SWITCHES)
 def test_a_switch_removes_its_own_permissions(tool: str, switch: str, tmp_path: Path) -> None:
@@ -143,7 +143,7 @@ def test_a_switch_removes_its_own_permissions(tool: str, switch: str, tmp_path: 
 
 @HELM
 @pytest.mark.parametrize(
-    "off", [[*SWITCHES], *(pytest.param([one], marks=pytest.mark.needs("time"), id=one) for one in SWITCHES)]
+    "off", [[*SWITCHES], *(pytest.param([one], marks=pytest.mark.tier("all"), id=one) for one in SWITCHES)]
 )
 def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
     values = {"userClusters": ["123"]} | dict.fromkeys(SINCE_0_2_0, True) | dict.fromkeys(off, False)

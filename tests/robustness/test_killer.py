@@ -103,7 +103,7 @@ async def test_failed_process_is_restarted_and_successful_process_is_not(tmp_pat
     assert len(await born(process, 3)) == 3
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_worker_that_answers_no_workflow_task_is_restarted(
     tmp_path: Path, server: TemporalServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,8 +16,8 @@ from tests.support.faults.real_etcd import RealCluster
 @pytest.mark.parametrize(
     ("etcd", "fault"),
     [
-        pytest.param(ModelCluster, Fault.TERMINATED, marks=pytest.mark.needs("time")),
-        pytest.param(RealCluster, Fault.JANITOR, marks=pytest.mark.needs("time")),
+        pytest.param(ModelCluster, Fault.TERMINATED, marks=pytest.mark.tier("all")),
+        pytest.param(RealCluster, Fault.JANITOR, marks=pytest.mark.tier("all")),
     ],
 )
 async def test_a_run_that_ends_with_the_removal_leaves_the_alarm_to_the_next_one(

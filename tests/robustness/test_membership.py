@@ -493,7 +493,7 @@ async def test_the_model_gives_the_answer_of_the_table(asked: str) -> None:
         await ROWS_BY_NAME[asked](etcd)
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_real_etcd_gives_the_answers_of_the_table(tmp_path: Path) -> None:
     """The rows run concurrently, since each spends most of its time in etcd's own timeouts."""
     at_once = asyncio.Semaphore(AT_ONCE)

@@ -16,7 +16,7 @@ import pytest
 from tests.robustness import quick
 from tests.robustness.cells import Cell, Fault, Way
 from tests.robustness.matrix import CLEAN
-from tests.support.needs import NEEDS, some_of
+from tests.support.tiers import SELECTED, some_of
 
 IN_EVERY_RUN = {
     "evict_failed_pod",
@@ -34,9 +34,9 @@ pytestmark = pytest.mark.timeout(4500)  # the first test runs all cells: half an
 
 def is_played(cell: Cell) -> bool:
     """Whether the current test tier includes the cell."""
-    if NEEDS["time"].present():
+    if "all" in SELECTED:
         return True
-    if NEEDS["minutes"].present():
+    if "ci" in SELECTED:
         return cell.row.activity in IN_EVERY_RUN or cell.kind not in TAKES_A_REPLACEMENT
     return cell.fault is Fault.LOST and cell.row.activity in IN_EVERY_RUN
 
@@ -44,7 +44,7 @@ def is_played(cell: Cell) -> bool:
 @pytest.fixture(scope="module")
 def played(add_to_summary: Callable[[str], None]) -> Played:
     """The cells and their results."""
-    ways = tuple(Way) if NEEDS["minutes"].present() else WAYS_IN_EVERY_RUN
+    ways = tuple(Way) if "ci" in SELECTED else WAYS_IN_EVERY_RUN
     _, wanted, result = asyncio.run(quick.play(is_played, ways))
     assert not result.apart, "wrong as a whole, clean in parts: " + "\n".join(result.apart)
     clean = sum(said == CLEAN for said in result.verdicts.values())

@@ -17,7 +17,7 @@ QUEUE = "reset"
 WITHIN = 480.0
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_the_new_member_is_kept_and_its_node_stays_schedulable(tmp_path):
     async with product_on_model(tmp_path, ModelCluster) as product:
         process = matrix_worker(tmp_path, QUEUE, product.proxy, product.temporal, hurry=True)

@@ -27,7 +27,7 @@ WITHIN = 480.0
 POLL = 0.05
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_replacement_waiting_for_its_node_does_not_block_other_replacements(tmp_path: Path) -> None:
     async with product_on_model(tmp_path, ModelCluster) as product:
         one_at_a_time = matrix_worker(

@@ -51,7 +51,11 @@ SETTINGS = Settings(failure_probe_seconds=0)
 
 
 @pytest.fixture(
-    scope="package", params=["simulated", pytest.param("real", marks=pytest.mark.needs("kubernetes", "time"))]
+    scope="package",
+    params=[
+        "simulated",
+        pytest.param("real", marks=[pytest.mark.tier("all"), pytest.mark.needs("kubernetes")]),
+    ],
 )
 def control_plane(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki

@@ -10,12 +10,9 @@ import asyncio
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
-
-import pytest
 
 from lab.binaries import MissingBinary, control_plane_folder, etcd_assets, system_program
 from lab.client import LabError
@@ -29,15 +26,6 @@ class Need:
 
     present: Callable[[], bool]
     missing: str
-
-
-def some_of(rows: Iterable[Any], *always: Any) -> list[Any]:
-    """Return test parameters of which `make test` runs only the named ones, and CI runs all."""
-    in_ci = pytest.mark.needs("minutes")
-    return [
-        row if row in always else pytest.param(*(row if isinstance(row, tuple) else [row]), marks=in_ci)
-        for row in rows
-    ]
 
 
 def _no_control_plane() -> str:
@@ -129,20 +117,7 @@ NEEDS = {
     "git": Need(lambda: shutil.which("git") is not None, "no git"),
     "helm": Need(lambda: shutil.which("helm") is not None, "no helm for the chart: make programs"),
     "docker compose": Need(_docker_compose, "no docker with its compose plugin"),
-    "minutes": Need(
-        lambda: bool({"REPLACE_ETCD_TEST_CI", "REPLACE_ETCD_TEST_FULL"} & set(os.environ)),
-        "minutes that CI takes: REPLACE_ETCD_TEST_CI=1 make test",
-    ),
-    "time": Need(
-        lambda: "REPLACE_ETCD_TEST_FULL" in os.environ, "more time than make test has: make test-full"
-    ),
     "real nodes": Need(lambda: not what_is_missing(), what_is_missing()),
-    "all situations": Need(
-        lambda: "REPLACE_ETCD_TEST_NODES" in os.environ, "every situation: make test-nodes"
-    ),
-    "fallback": Need(
-        lambda: "REPLACE_ETCD_TEST_FULL" in os.environ or not _real_control_plane(),
-        "time for the simulated control plane beside the real one: make test-full",
-    ),
+    "fallback": Need(lambda: not _real_control_plane(), "only for a machine without a real control plane"),
     "root": Need(lambda: os.geteuid() == 0, "not root"),
 }

@@ -99,5 +99,5 @@ def _parameter(variant: Variant) -> Any:
     if variant in FALLBACK:
         marks.append(pytest.mark.needs("fallback"))
     elif variant not in EVERY_RUN:
-        marks.append(pytest.mark.needs("minutes" if variant in IN_CI else "time"))
+        marks.append(pytest.mark.tier("ci" if variant in IN_CI else "all"))
     return pytest.param(variant, id="-".join(variant.key), marks=marks)

@@ -31,7 +31,7 @@ async def site(api, client, script):
         yield url
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script, user_cluster):
     longest = user_cluster.ljust(63, "x")
     script.plans(checks=[Check(name="pod", verdict=Verdict.WARN, evidence="y" * 120), *PASSED])
@@ -67,7 +67,7 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
         assert errors == []
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_refresh_shows_the_progress_and_keeps_what_is_typed(browser, site, api, script, user_cluster):
     script.block("drain_node")
     script.block("take_snapshot")
@@ -95,7 +95,7 @@ async def test_refresh_shows_the_progress_and_keeps_what_is_typed(browser, site,
     assert said == [("resolved", "half a thought")], "the Enter key has aborted nothing"
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_page_says_when_it_is_out_of_date(browser, site, api, user_cluster):
     page = await window(browser, PHONE)
     await follow(page, f"{site}{await awaiting_approval(api, user_cluster)}", api.secrets["bob"])
@@ -109,7 +109,7 @@ async def test_page_says_when_it_is_out_of_date(browser, site, api, user_cluster
     await expect(page.get_by_label("Comment")).to_have_value("kept")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_comment_of_a_rejected_answer_outlasts_the_refresh(browser, site, api, script, user_cluster):
     script.fail("add_member")
     path = await started(api, user_cluster, {"waiting_for": "resolve"})
@@ -123,7 +123,7 @@ async def test_comment_of_a_rejected_answer_outlasts_the_refresh(browser, site, 
     await expect(page.get_by_label("Comment")).to_have_value("kept")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_recovery_is_approved_without_javascript(browser, site, api, script, user_cluster):
     script_recovery(script, lost_node=True)
     path = await started(api, user_cluster, {"waiting_for": "approval"}, "recoveries")
@@ -138,7 +138,7 @@ async def test_recovery_is_approved_without_javascript(browser, site, api, scrip
     await standing(api, path.rpartition("/")[2], outcome="recovered")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_other_origin_can_neither_frame_the_page_nor_send_its_form(browser, site, api, user_cluster):
     """Another port is the same site, so the browser sends the cookie. The other page even knows the form's key."""
     path = await awaiting_approval(api, user_cluster)

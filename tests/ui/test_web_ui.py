@@ -29,7 +29,7 @@ DRAINED = [
 ]
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 @pytest.mark.needs("chromium")
 async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
     server: TemporalServer, client: Client, script: Script
@@ -64,7 +64,7 @@ async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
         await ui.details(ID, "kube-etcd-1 of user-cluster-1: replaced", "✔ cordon node-2")
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.needs("chromium")
 async def test_run_with_a_random_id_is_found_and_answered_in_the_web_ui(server, client, script, user_cluster):
     script.queue = "replace-etcd"

@@ -14,7 +14,7 @@ from tests.ui.incident import incident_tools
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.needs("alertmanager")]
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_alert_leads_to_a_replacement_by_two_people(tmp_path):
     async with product_on_model(tmp_path) as product:
         failed = await product.backend.failed_cluster("OrderedReady")
@@ -22,7 +22,7 @@ async def test_alert_leads_to_a_replacement_by_two_people(tmp_path):
         assert len(failed.removed) == 1
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_alert_leads_to_a_replacement_of_real_etcd(tmp_path):
     async with running_product(lab_backend(newer_etcd()), tmp_path) as product:
         await product.destroy()

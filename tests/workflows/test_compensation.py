@@ -9,7 +9,6 @@ from temporalio.exceptions import ApplicationError, CancelledError
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import EarlierChanges, RemovalSettled
-from tests.support.needs import some_of
 from tests.support.order_of_steps import (
     BUDGET,
     FLAG,
@@ -24,6 +23,7 @@ from tests.support.order_of_steps import (
 )
 from tests.support.script import REFUSING, TARGET, Script
 from tests.support.scripted_worker import ScriptedWorker
+from tests.support.tiers import some_of
 from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 RECALL = "recall_what_was_begun"

@@ -16,7 +16,6 @@ from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.steps import NodeTaken, PreflightResult, RemovalSettled
 from tests.support.holds import Handle, asked, dead_node, held, resuming
-from tests.support.needs import some_of
 from tests.support.order_of_steps import (
     BUDGET,
     FLAG,
@@ -30,6 +29,7 @@ from tests.support.order_of_steps import (
 )
 from tests.support.script import BACKUP, PLAN, REFUSING, TARGET
 from tests.support.scripted_worker import ScriptedWorker
+from tests.support.tiers import some_of
 from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 JOINED = [

@@ -80,7 +80,7 @@ async def forgetful(client: Client, script: Script) -> AsyncIterator[ScriptedWor
         yield scripted
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("fails", [False, True])
 @pytest.mark.parametrize("answer", ANSWERS)
 async def test_an_answer_that_comes_right_after_the_end_of_a_delivery_replays(

@@ -16,8 +16,8 @@ from lab.options import LabOptions
 from lab.runner import running_lab
 
 KINDS = [
-    pytest.param("simulated", marks=pytest.mark.needs("minutes", "fallback")),
-    pytest.param("real", marks=pytest.mark.needs("minutes", "kubernetes")),
+    pytest.param("simulated", marks=[pytest.mark.tier("ci"), pytest.mark.needs("fallback")]),
+    pytest.param("real", marks=[pytest.mark.tier("ci"), pytest.mark.needs("kubernetes")]),
 ]
 
 

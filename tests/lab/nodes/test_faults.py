@@ -22,7 +22,7 @@ from tests.support.waiting import WITHOUT_A_QUORUM, until
 
 pytestmark = [pytest.mark.needs("namespaces")]
 REAL = pytest.mark.needs("kubernetes")
-TIME = pytest.mark.needs("time")
+TIME = pytest.mark.tier("all")
 
 
 @pytest.fixture
@@ -105,7 +105,7 @@ async def test_nobody_breaks_what_is_not_there(broken: LabClient) -> None:
         await broken.destroy("kube-etcd-7", "wipe")
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [pytest.param("simulated", marks=TIME), pytest.param("real", marks=REAL)])
 async def test_etcd_needs_no_api_server_and_the_evidence_none_of_the_judge(broken: LabClient) -> None:
     """Killed, the API server answers nobody, and members and writes go on; started, everything is as it was."""
@@ -125,7 +125,7 @@ async def test_etcd_needs_no_api_server_and_the_evidence_none_of_the_judge(broke
     assert {seen.pod for seen in evidence.sightings} == set(REPLICAS)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["simulated"])
 async def test_a_node_is_turned_off_and_on_by_the_command_line(
     broken: LabClient, capsys: pytest.CaptureFixture[str]

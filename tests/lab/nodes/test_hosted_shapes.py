@@ -62,7 +62,7 @@ async def started(client: KubeClient, options: LabOptions, directory: Path) -> A
             await client.delete("persistentvolumeclaims", f"{shape.claim}-{pod}", NAMESPACE)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kubernetes", ["simulated", REAL])
 @pytest.mark.parametrize("options", SHAPES, ids=lambda options: options.shape)
 async def test_a_lab_of_each_shape(options: LabOptions, kubernetes: str) -> None:
@@ -76,7 +76,7 @@ async def test_a_lab_of_each_shape(options: LabOptions, kubernetes: str) -> None
     assert report.judgement.lost_writes == report.judgement.survivor_restarts == 0
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("shape", "deleted"),
     [
@@ -105,7 +105,7 @@ async def test_an_image_that_joins_by_itself(shape: str, deleted: bool) -> None:
         assert (await lab.report()).judgement.lost_writes == 0
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_controller_keeps_stateful_set_and_budget_as_they_are() -> None:
     options = LabOptions(shape="kubermatic")
     async with running_lab(options) as lab, KubeClient.from_kubeconfig(lab.kubeconfig) as client:

@@ -20,7 +20,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.needs("namespaces")]
 
 
-@pytest.mark.needs("minutes")
+@pytest.mark.tier("ci")
 async def test_a_killed_runner_leaves_nothing(tmp_path: Path) -> None:
     """No process, no mount and no file: the lab's first process holds a pipe from the runner."""
     directory = tmp_path / "lab"
@@ -42,7 +42,7 @@ async def test_a_killed_runner_leaves_nothing(tmp_path: Path) -> None:
     assert not mounted(directory)
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_two_labs_side_by_side_and_the_host_between_them(tmp_path: Path) -> None:
     """Each has a kubeconfig and an etcd of its own; no link and no route of theirs is the host's."""
     before = host_network()
@@ -56,7 +56,7 @@ async def test_two_labs_side_by_side_and_the_host_between_them(tmp_path: Path) -
     assert not two.exists()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_lab_in_a_temporary_directory_takes_it_along() -> None:
     """Nobody has to tidy up after a demo."""
     async with running_lab(LabOptions()) as lab:
@@ -65,7 +65,7 @@ async def test_a_lab_in_a_temporary_directory_takes_it_along() -> None:
     assert not directory.exists()
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_a_directory_holds_one_lab_and_keeps_what_is_not_its_own(tmp_path: Path) -> None:
     """A second lab is refused; somebody else's file survives."""
     (tmp_path / "notes.txt").write_text("mine")
@@ -76,7 +76,7 @@ async def test_a_directory_holds_one_lab_and_keeps_what_is_not_its_own(tmp_path:
     assert os.listdir(tmp_path) == ["notes.txt"]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 async def test_what_a_dead_lab_left_is_taken_away(tmp_path: Path) -> None:
     """Runner and supervisor killed at once cannot tidy up; the next lab in that directory does."""
     layout = Layout(tmp_path)

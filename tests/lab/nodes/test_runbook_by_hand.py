@@ -25,7 +25,7 @@ FOUND_ITSELF_REMOVED = 1
 """Restarts: it may end again and again, or, where its first end came before its first entry, run on without a peer."""
 BOTH_TWICE = ["kube-etcd-2", "kube-etcd-1"] * 2
 REAL = pytest.mark.needs("kubernetes")
-TIME = pytest.mark.needs("time")
+TIME = pytest.mark.tier("all")
 """The two control planes take turns: what differs between them is the business of tests/lab."""
 
 
@@ -98,7 +98,7 @@ async def test_the_order_of_the_contract_restarts_no_healthy_member(
     assert report.after == report.before
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("kind", "replica"), [("simulated", "kube-etcd-0"), pytest.param("real", "kube-etcd-1", marks=REAL)]
 )
@@ -132,7 +132,7 @@ async def loses_the_quorum(kind: str, directory: Path, replica: str) -> bool:
     return True
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["simulated"])
 async def test_as_written_the_highest_ordinal_costs_no_healthy_member_but_never_comes_back(
     kind: str, tmp_path: Path
@@ -148,7 +148,7 @@ async def test_as_written_the_highest_ordinal_costs_no_healthy_member_but_never_
     assert "kube-etcd-2" in report.judgement.unread_members
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["simulated", pytest.param("real", marks=REAL)])
 async def test_as_written_under_parallel_it_restarts_the_healthy_members(kind: str, tmp_path: Path) -> None:
     """The story is the same on both: each edit of the template is a rollout, which asks neither the PDB nor etcd."""

@@ -31,7 +31,7 @@ FAULTS = [
 CRASHES = [Fault("temporal-kill", LONG), Fault("api-kill", LONG), Fault("workers-kill", LONG)]
 
 
-@pytest.mark.needs("time")
+@pytest.mark.tier("all")
 @pytest.mark.needs("namespaces")
 async def test_faults_that_are_broken_off_are_lifted(tmp_path: Path) -> None:
     async with (

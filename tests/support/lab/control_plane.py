@@ -24,8 +24,8 @@ from tests.support.lab.scratch_namespace import ScratchNamespace
 
 KINDS = ["simulated", pytest.param("real", marks=pytest.mark.needs("kubernetes"))]
 COMPARED = [
-    pytest.param("simulated", marks=pytest.mark.needs("time")),
-    pytest.param("real", marks=pytest.mark.needs("kubernetes", "time")),
+    pytest.param("simulated", marks=pytest.mark.tier("all")),
+    pytest.param("real", marks=[pytest.mark.tier("all"), pytest.mark.needs("kubernetes")]),
 ]
 """For tests that run none of the product, and only compare the simulated control plane with the real one."""
 

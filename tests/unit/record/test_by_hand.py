@@ -18,9 +18,9 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.needs import NEEDS
 from tests.support.records import NEW, NOW, OLD, record
 from tests.support.script import TARGET
+from tests.support.tiers import SELECTED
 
 SETTINGS = Settings()
 LIMIT = 100_000  # a ConfigMap may hold ten times as much
@@ -90,7 +90,7 @@ backups = st.one_of(
     reason=st.text(),
     replica=st.text(),
 )
-@examples(max_examples=300 if NEEDS["minutes"].present() else 60, deadline=None)
+@examples(max_examples=300 if "ci" in SELECTED else 60, deadline=None)
 def test_any_record_has_instructions_of_limited_size(
     phase: Phase,
     furthest: Phase,
