@@ -1,7 +1,8 @@
 """Selects the tests of the wanted tiers (`support/tiers.py`) whose needs (`support/needs.py`) this machine meets.
 
 Tests run in parallel, since most of them wait. The tests of one file stay together, because they share fixtures. Each
-end-to-end test is scheduled separately, because it starts its own servers. Tests on a real control plane run in two
+end-to-end test is scheduled separately, because it starts its own servers, unless it is in a class that shares a lab.
+The tests on real nodes run in sequence on one lab. Tests on a real control plane run in two
 serial groups, because a control plane uses much of a core even when idle.
 """
 
@@ -24,6 +25,7 @@ from lab.binaries import fallbacks
 from replace_etcd.programs import Program, ProgramUnavailable, installed
 from tests.support import loopback, postgres
 from tests.support.command_server import PYTHON, program
+from tests.support.ledger import plugin as ledger
 from tests.support.needs import NEEDS
 from tests.support.own_audit import AUDIT
 from tests.support.servers import server
@@ -43,10 +45,15 @@ LEFT_OUT: pytest.StashKey[Counter[str]] = pytest.StashKey()
 SUMMARY_LINES: pytest.StashKey[list[str]] = pytest.StashKey()
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(ledger.REQUIRE, action="store_true", help="fail unless every changing step was executed")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and keep tests from writing to the audit store of whoever runs them."""
     os.environ[AUDIT] = ""
     if not hasattr(config, "workerinput"):  # pytest's workers inherit it
+        ledger.begin(config)
         state = TemporaryDirectory(prefix="state-", ignore_cleanup_errors=True)
         config.add_cleanup(state.cleanup)
         os.environ["XDG_STATE_HOME"] = state.name  # for processes that get none of our settings
@@ -58,6 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[LEFT_OUT] = Counter()
     config.stash[SUMMARY_LINES] = []
     config.pluginmanager.register(loopback)
+    config.pluginmanager.register(ledger)
 
 
 @pytest.fixture(scope="session")
@@ -112,7 +120,7 @@ class SideBySide(LoadScopeScheduling):
             return "real nodes"
         if ON_A_REAL_CONTROL_PLANE.search(nodeid):
             return f"a real control plane, {'end to end' if _is_end_to_end(nodeid) else 'in parts'}"
-        return nodeid if _is_end_to_end(nodeid) else nodeid.partition("::")[0]
+        return "::".join(nodeid.split("::")[: 2 if _is_end_to_end(nodeid) else 1])
 
     def _assign_work_unit(self, node: Any) -> None:
         if next(iter(self.workqueue)).endswith(".py"):  # none is left that takes minutes

@@ -44,7 +44,9 @@ from tests.support.backends.model import ModelBackend, State, model_backend
 from tests.support.binaries import beside_python
 from tests.support.faults.nodes import Cluster, Disks, ModelCluster
 from tests.support.faults.proxy import Proxy, Rule
+from tests.support.ledger.steps import note_completed
 from tests.support.own_audit import AUDIT, own_audit
+from tests.support.tiers import SELECTED
 
 NAMESPACE = "user-cluster-1"
 FAILED = "kube-etcd-1"
@@ -355,7 +357,15 @@ async def running_product(
             temporal = await stack.enter_async_context(running_temporal(directory, database=database))
         started = await stack.enter_async_context(backend)
         client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
+        is_counted = "ci" in SELECTED and await _is_real(started)
         yield ProductHarness(started, client, temporal, directory)
+        if is_counted:
+            await note_completed(client)
+
+
+async def _is_real(backend: Backend) -> bool:
+    """Whether the backend has real etcd and a real control plane."""
+    return isinstance(backend, LabBackend) and "simulated" not in (await backend.lab.status()).kubernetes
 
 
 @asynccontextmanager

@@ -1,8 +1,8 @@
 """Runs the commands of a remedy (`WayOut`) as a person would paste them, and marks which tests do so.
 
 A remedy is named by the module and function that build it, without `replace_etcd.`. Each remedy with commands needs a
-`Row` (tests/e2e/test_ways_out.py), or `@carries_out(...)` on a test or a situation.
-tests/unit/repository/test_ways_out.py checks that.
+test with the mark `carries_out(...)`. The test must start a process with one of the remedy's commands, by `paste` or in
+any other way; `tests.support.ledger` checks that it has.
 """
 
 import asyncio
@@ -11,17 +11,15 @@ import shlex
 import sys
 from pathlib import Path
 
+import pytest
+
 from lab.binaries import control_plane_folder
 from replace_etcd.models.advice_text import is_command, lines_of
 from tests.support.lab.kubectl import KubectlError
 
 WITHIN = 240.0
-
-
-def carries_out(*ways_out):
-    """Declare that a test runs the commands of these remedies while a member is down, and that they help."""
-    assert ways_out
-    return lambda test: test
+carries_out = pytest.mark.carries_out
+"""Declares that a test runs the commands of these remedies while a member is down, and that they help."""
 
 
 def check_of(plan, name):

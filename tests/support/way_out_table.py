@@ -5,7 +5,6 @@ pass. The StatefulSet has `RollingUpdate` with a partition above all pods. So a 
 restart, and a remedy that edits the template without `OnDelete` is still detected.
 """
 
-import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
@@ -13,7 +12,7 @@ from unittest import mock
 
 from lab.kube_client import ApiError
 from replace_etcd.models.plan import Verdict
-from replace_etcd.models.way_out import WayOut
+from tests.support import ledger
 from tests.support.activity_harness import activities_in_lab
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import NAMESPACE, nothing_lost
@@ -164,7 +163,7 @@ async def _run_row(context, row):
     await context.damage()
     plan, built = await _plan(context, row)
     check = check_of(plan, row.check)
-    assert (row.way_out, check.commands) in built, check
+    assert [row.way_out, check.commands] in built, check
     if row.repair:
         await row.repair(context)
     for command in check.commands:
@@ -192,16 +191,8 @@ async def _inputs_of_pods(context):
 async def _plan(context, row):
     """Return the plan, and the function and commands of each remedy that was built for it."""
     await context.settled()
-    built, construct = [], WayOut.__init__
-
-    def noted(self, **fields):
-        caller = inspect.currentframe().f_back
-        module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
-        built.append((f"{module}.{caller.f_code.co_name}", fields.get("commands")))
-        construct(self, **fields)
-
-    with mock.patch.object(WayOut, "__init__", noted):
-        return await context.harness.plan(**row.request), built
+    since = ledger.size()
+    return await context.harness.plan(**row.request), ledger.read("built", since)
 
 
 async def _restore(context, template):

@@ -1,4 +1,4 @@
-"""Every remedy (`WayOut`) keeps its commands apart from its sentence, and a test runs those commands."""
+"""Every remedy (`WayOut`) keeps its commands apart from its sentence."""
 
 import ast
 import re
@@ -28,25 +28,6 @@ def sources(*folders):
     return {str(path.relative_to(ROOT)): path.read_text() for path in paths}
 
 
-def calls(node, *names):
-    return [
-        each
-        for each in ast.walk(node)
-        if isinstance(each, ast.Call) and getattr(each.func, "id", "") in names
-    ]
-
-
-def ways_out_with_commands(path, text):
-    """Return the functions that build a `WayOut` with commands, named as in `tests.support.way_out`."""
-    module = path.removeprefix("replace_etcd/").removesuffix(".py").replace("/", ".")
-    return {
-        f"{module}.{function.name}"
-        for function in ast.walk(ast.parse(text))
-        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
-        and any(keyword.arg == "commands" for call in calls(function, "WayOut") for keyword in call.keywords)
-    }
-
-
 def sentences_with_commands(text):
     """Return the string literals, except docstrings, in which a command follows other words."""
     nodes = list(ast.walk(ast.parse(text)))
@@ -64,28 +45,6 @@ def sentences_with_commands(text):
         for each in texts
         if isinstance(each, str) and any(found.start() for found in COMMAND.finditer(each))
     ]
-
-
-def built():
-    found = [
-        ways_out_with_commands(path, text) for path, text in sources(*PRODUCT).items() if "WayOut(" in text
-    ]
-    return set().union(*found) - {"models.advice_text.way_out_of"}
-
-
-def carried_out():
-    trees = [ast.parse(text) for text in sources("tests").values() if "tests.support.way_out" in text]
-    names = [name for tree in trees for call in calls(tree, "carries_out") for name in call.args]
-    names += [call.args[0] for tree in trees for call in calls(tree, "Row")]
-    return {name.value for name in names}
-
-
-def test_each_way_out_with_commands_is_carried_out_by_a_test():
-    assert sorted(built() - carried_out()) == [], "add a Row or @carries_out: see tests/support/way_out.py"
-
-
-def test_each_row_names_a_way_out_that_exists():
-    assert sorted(carried_out() - built()) == []
 
 
 def test_no_sentence_has_a_command_in_it():
@@ -120,8 +79,3 @@ def test_only_the_builders_change_a_stateful_set():
 )
 def test_the_search_for_commands_in_sentences(source, is_found):
     assert bool(sentences_with_commands(source)) == is_found
-
-
-def test_the_search_for_ways_out():
-    source = "def a(): return WayOut(sentence='wait')\ndef b(): return WayOut(sentence='run', commands=[c])"
-    assert ways_out_with_commands("replace_etcd/x/y.py", source) == {"x.y.b"}

@@ -1,0 +1,50 @@
+"""Makes a Python process note in the ledger which function has built which commands of a remedy.
+
+Python imports this module at its start, because the tests put this folder on PYTHONPATH. The module imports nothing of
+the product or of the tests, so that a program starts as it does for a user.
+"""
+
+import os
+import sys
+from importlib.machinery import PathFinder
+
+MODULE = "replace_etcd.models.way_out"
+
+
+def trace(way_out, ledger):
+    import json  # noqa: PLC0415
+
+    construct = way_out.__init__
+
+    def noted(self, **fields):
+        construct(self, **fields)
+        if self.commands:
+            caller = sys._getframe(1)
+            module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
+            with open(ledger, "a") as file:
+                file.write(json.dumps(["built", f"{module}.{caller.f_code.co_name}", self.commands]) + "\n")
+
+    way_out.__init__ = noted
+
+
+class Finder:
+    """Traces `WayOut` as soon as its module has been executed."""
+
+    def __init__(self, ledger):
+        self._ledger = ledger
+
+    def find_spec(self, name, path, _target=None):
+        if name != MODULE or not (spec := PathFinder.find_spec(name, path)):
+            return None
+        execute = spec.loader.exec_module
+
+        def execute_and_trace(module):
+            execute(module)
+            trace(module.WayOut, self._ledger)
+
+        spec.loader.exec_module = execute_and_trace
+        return spec
+
+
+if __name__ == "sitecustomize" and os.access(os.environ.get("TEST_LEDGER", ""), os.W_OK):
+    sys.meta_path.insert(0, Finder(os.environ["TEST_LEDGER"]))

@@ -1,0 +1,51 @@
+"""Which remedies have commands, and whether a test has really run the commands of a remedy."""
+
+import ast
+import re
+from pathlib import Path
+
+ROOT = Path(__file__).parents[3]
+PRODUCT = ("replace_etcd", "activities", "workflows")
+NOT_A_BUILDER = "models.advice_text.way_out_of"
+WORD = re.compile(r"[\w.:/=<>@-]+")
+PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")
+
+
+def builders_in(path, text):
+    """Return the functions of a source file that build a `WayOut` with commands, each as `module.function`."""
+    module = path.removeprefix("replace_etcd/").removesuffix(".py").replace("/", ".")
+    return {
+        f"{module}.{function.name}"
+        for function in ast.walk(ast.parse(text))
+        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
+        and any(map(_builds_commands, ast.walk(function)))
+    }
+
+
+def _builds_commands(node):
+    is_way_out = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "WayOut"
+    return is_way_out and any(keyword.arg == "commands" for keyword in node.keywords)
+
+
+def builders():
+    """Return every function of the product that builds a remedy with commands."""
+    sources = {path: path.read_text() for folder in PRODUCT for path in (ROOT / folder).rglob("*.py")}
+    found = [
+        builders_in(str(path.relative_to(ROOT)), text) for path, text in sources.items() if "WayOut(" in text
+    ]
+    return set().union(*found) - {NOT_A_BUILDER}
+
+
+def is_run_by(command, executed):
+    """Whether a command line has the arguments of a remedy's command, in their order.
+
+    A test may add options, fill in a placeholder, and name the program by its path.
+    """
+    words = iter(WORD.findall(executed))
+    return all(word in words for word in WORD.findall(command)[1:] if not PLACEHOLDER.search(word))
+
+
+def is_carried_out(way_out, built, executed):
+    """Whether a command line ran one of the commands that this function has built."""
+    commands = {command for builder, commands in built if builder == way_out for command in commands}
+    return any(is_run_by(command, line) for command in commands for line in executed)
