@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import datetime
 import itertools
+import os
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -20,9 +21,10 @@ from lab.models import TrafficReport
 from lab.nodes.tasks import cancelled
 
 PREFIX = "lab/write/"
-PERIOD = 0.03
+PERIOD = float(os.environ.get("LAB_WRITE_SECONDS", "0.03"))
+"""Seconds between a writer's writes, and so the resolution of the gaps. The tests write less often, to save CPU time."""
 TIMEOUT = 0.5
-TRY_AGAIN = 0.05
+TRY_AGAIN = PERIOD * 5 / 3
 FILL_CHUNK = 256 * 1024
 FILL_AT_ONCE = 4
 

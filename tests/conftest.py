@@ -23,7 +23,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from lab.binaries import fallbacks
 from replace_etcd.programs import Program, ProgramUnavailable, installed
-from tests.support import loopback, postgres
+from tests.support import hangs, loopback, postgres
 from tests.support.command_server import PYTHON, program
 from tests.support.ledger import plugin as ledger
 from tests.support.needs import NEEDS
@@ -41,6 +41,8 @@ ON_REAL_NODES = "tests/nodes/"
 END_TO_END = {"e2e", "attacks"}
 MATRIX = "robustness/test_quick_tier"
 UNIT = "tests/unit/"
+FRUGAL = {"LAB_WRITE_SECONDS": "0.15", "GOGC": "400", "GOMAXPROCS": "1"}
+"""Several labs share two cores, so what a lab consumes while its test waits decides how long the suite takes."""
 LEFT_OUT: pytest.StashKey[Counter[str]] = pytest.StashKey()
 SUMMARY_LINES: pytest.StashKey[list[str]] = pytest.StashKey()
 
@@ -54,6 +56,7 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ[AUDIT] = ""
     if not hasattr(config, "workerinput"):  # pytest's workers inherit it
         ledger.begin(config)
+        os.environ.update(FRUGAL)
         state = TemporaryDirectory(prefix="state-", ignore_cleanup_errors=True)
         config.add_cleanup(state.cleanup)
         os.environ["XDG_STATE_HOME"] = state.name  # for processes that get none of our settings
@@ -66,6 +69,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[SUMMARY_LINES] = []
     config.pluginmanager.register(loopback)
     config.pluginmanager.register(ledger)
+    config.pluginmanager.register(hangs)
 
 
 @pytest.fixture(scope="session")

@@ -34,11 +34,7 @@ def dead_node(*, can_move: bool) -> Plan:
 
 async def asked(handle: Handle) -> Progress:
     """Wait until the replacement waits for a person's decision."""
-    while True:
-        progress = Progress.model_validate(await handle.query("progress"))
-        if progress.waiting_for:
-            return progress
-        await asyncio.sleep(0.05)
+    return await _progress_when(handle, lambda progress: progress.waiting_for)
 
 
 async def held(scripted: ScriptedWorker, failing: str, kind: str = "Invalid") -> Handle:
@@ -51,14 +47,17 @@ async def held(scripted: ScriptedWorker, failing: str, kind: str = "Invalid") ->
     return handle
 
 
-async def waiting(handle: object) -> Progress:
+async def waiting(handle: Handle) -> Progress:
     """Wait until the replacement waits for approval."""
-    while True:
-        progress = Progress.model_validate(await handle.query("progress"))  # type: ignore[attr-defined]
-        if progress.phase is Phase.WAITING_FOR_APPROVAL:
-            return progress
-        assert progress.phase is not Phase.DONE, progress.reason
-        await asyncio.sleep(0.05)
+    return await _progress_when(handle, lambda progress: progress.phase is Phase.WAITING_FOR_APPROVAL)
+
+
+async def _progress_when(handle, holds) -> Progress:
+    async with asyncio.timeout(120):
+        while not holds(progress := Progress.model_validate(await handle.query("progress"))):
+            assert progress.phase is not Phase.DONE, progress.reason
+            await asyncio.sleep(0.05)
+    return progress
 
 
 STORE, PEOPLE = "append_audit_events", "send_notification"
