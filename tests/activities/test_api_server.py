@@ -20,11 +20,10 @@ from replace_etcd.errors import ClusterError, NotStarted, Unauthenticated
 from replace_etcd.kubernetes.client import api_server
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.busy_api_server import too_busy_for
-from tests.support.lab.control_plane import KINDS
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
 RBAC = "rbac.authorization.k8s.io"
-ONLY_REAL = pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True)
+ONLY_REAL = pytest.mark.needs("kubernetes")
 
 
 @asynccontextmanager

@@ -16,7 +16,6 @@ from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.target import Survivor
 from replace_etcd.record.by_hand.rollback import Rollback
 from replace_etcd.settings import Settings
-from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import KubectlError
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, pod_spec, uid_of
@@ -27,7 +26,6 @@ from tests.support.way_out import paste
 pytestmark = [
     pytest.mark.tier("all"),
     pytest.mark.needs("kubectl"),
-    pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True),
 ]
 NUMBERS = ("0", "1", "+7", "007", "1.2", ".5", "5.", "0.0000000001", "1288490188800", "1.2.3")
 SUFFIXES = (

@@ -22,7 +22,6 @@ from lab.pki import AdminPki
 from replace_etcd.cluster import Kind
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
-from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
@@ -34,7 +33,6 @@ printf '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredentia
 pytestmark = [
     pytest.mark.tier("ci"),
     pytest.mark.needs("kubectl"),
-    pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True),
 ]
 
 

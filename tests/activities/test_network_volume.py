@@ -26,7 +26,7 @@ from tests.support.records import record
 from tests.support.waiting import until
 from tests.support.way_out import carries_out, command_lines, paste
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("kubectl")]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl")]
 ATTACHMENT = Kind("storage.k8s.io/v1", "volumeattachments", "VolumeAttachment", namespaced=False)
 CONTROLLERS = "--controllers=persistentvolume-attach-detach-controller,pod-garbage-collector-controller"
 MANAGED = {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}

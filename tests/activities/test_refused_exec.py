@@ -24,7 +24,6 @@ from replace_etcd.preflight.state import Findings, PreflightState
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.exec_node import node
-from tests.support.lab.control_plane import KINDS
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import grant, worker
 
@@ -33,7 +32,7 @@ __all__ = ["node", "worker"]
 POD = "kube-etcd-0"
 pytestmark = [
     pytest.mark.tier("ci"),
-    pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True),
+    pytest.mark.needs("kubernetes"),
 ]
 
 

@@ -18,7 +18,6 @@ from lab.control_plane import ControlPlane
 from replace_etcd.errors import OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from tests.support.exec_node import node
-from tests.support.lab.control_plane import KINDS
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.socks_server import SocksServer
@@ -115,7 +114,6 @@ async def test_another_kind_of_proxy_is_refused_at_the_start(tmp_path: Path) -> 
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("kubectl")
-@pytest.mark.parametrize("control_plane", [KINDS[1]], indirect=True)
 async def test_kubectl_and_the_product_reach_the_same_pod(
     control_plane: ControlPlane, scratch: ScratchNamespace, node: str, tmp_path: Path
 ) -> None:

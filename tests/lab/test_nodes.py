@@ -16,7 +16,7 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.support.lab.control_plane import COMPARED, run_control_plane
+from tests.support.lab.control_plane import SIMULATED, run_control_plane
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, is_going, is_ready
 
@@ -25,7 +25,7 @@ GRACE = 4
 LEASES = "kube-node-lease"
 
 
-@pytest.fixture(scope="module", params=COMPARED)
+@pytest.fixture(scope="module", params=SIMULATED)
 def control_plane(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki
 ) -> Iterator[ControlPlane]:

@@ -12,12 +12,12 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
-from tests.support.lab.control_plane import COMPARED, make_control_plane
+from tests.support.lab.control_plane import SIMULATED, make_control_plane
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, uid_of
 
 
-@pytest.fixture(params=COMPARED)
+@pytest.fixture(params=SIMULATED)
 async def control_plane(
     request: pytest.FixtureRequest, tmp_path: Path, pki: AdminPki
 ) -> AsyncIterator[ControlPlane]:

@@ -20,7 +20,6 @@ from tests.support.lab.scratch_namespace import (
     revision_of,
     uid_of,
 )
-from tests.support.tiers import some_of
 
 Json = dict[str, Any]
 
@@ -104,7 +103,7 @@ class TestTheRunbookAsWritten:
     """Flag, evict, flag back, with the update strategy left as it is."""
 
     @pytest.mark.parametrize("strategy", STRATEGIES)
-    @pytest.mark.parametrize("failed", some_of([0, 1], 1))
+    @pytest.mark.parametrize("failed", [0, 1])
     async def test_under_ordered_ready_the_failed_pod_holds_the_rollout_up(
         self, scratch: ScratchNamespace, kubelet: Kubelet, failed: int, strategy: Json
     ) -> None:
@@ -117,7 +116,7 @@ class TestTheRunbookAsWritten:
     @pytest.mark.parametrize("strategy", STRATEGIES)
     @pytest.mark.parametrize(
         ("failed", "healthy_restarts"),
-        some_of([(0, {"etcd-1", "etcd-2"}), (1, {"etcd-2"}), (2, set[str]())], (1, {"etcd-2"})),
+        [(0, {"etcd-1", "etcd-2"}), (1, {"etcd-2"}), (2, set[str]())],
     )
     async def test_under_parallel_the_healthy_pods_above_restart_twice(
         self,
@@ -139,7 +138,7 @@ class TestTheRunbookAsWritten:
 
     @pytest.mark.parametrize(
         ("failed", "comes_back_with"),
-        some_of([(0, "new"), (1, "new"), (2, "existing")], (1, "new"), (2, "existing")),
+        [(0, "new"), (1, "new"), (2, "existing")],
     )
     async def test_without_rolling_update_a_pod_comes_back_with_the_old_flag_below_current_replicas(
         self,
@@ -157,7 +156,7 @@ class TestTheRunbookAsWritten:
         assert flag_of(again) == comes_back_with
         assert restarted(before, await scratch.settled()) == {f"etcd-{failed}"}
 
-    @pytest.mark.parametrize("failed", some_of(ORDINALS, 1))
+    @pytest.mark.parametrize("failed", ORDINALS)
     async def test_with_partition_zero_it_comes_back_with_the_new_flag(
         self, scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, failed: int
     ) -> None:
@@ -169,7 +168,7 @@ class TestTheRunbookAsWritten:
         assert flag_of(again) == "existing"
         assert restarted(before, await scratch.settled()) == {f"etcd-{failed}"}
 
-    @pytest.mark.parametrize("failed", some_of([0, 1], 1))
+    @pytest.mark.parametrize("failed", [0, 1])
     async def test_briefly_ready_pod_causes_the_permanent_loss_of_a_healthy_pod(
         self, scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, failed: int
     ) -> None:
@@ -190,7 +189,7 @@ class TestTheRunbookAsWritten:
         await scratch.set_flag("new")
         assert "etcd-2" not in await scratch.settled()
 
-    @pytest.mark.parametrize("failed", some_of([0, 1], 1))
+    @pytest.mark.parametrize("failed", [0, 1])
     async def test_with_partition_zero_and_a_member_that_joins_the_highest_pod_restarts_once(
         self, scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet, failed: int
     ) -> None:
@@ -214,7 +213,7 @@ class TestTheSafeWay:
 
     @pytest.mark.parametrize("strategy", STRATEGIES)
     @pytest.mark.parametrize("policy", POLICIES)
-    @pytest.mark.parametrize("failed", some_of(ORDINALS, 1))
+    @pytest.mark.parametrize("failed", ORDINALS)
     async def test_only_the_replaced_pod_restarts(
         self, scratch: ScratchNamespace, kubelet: Kubelet, failed: int, policy: str, strategy: Json
     ) -> None:

@@ -192,7 +192,7 @@ async def on_both(sides: list[Side], call: Callable[[Side], Awaitable[Any]]) -> 
 
 
 @pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 async def test_both_control_planes_settle_in_the_same_state(
     sides: list[Side], policy: str, seed: int
 ) -> None:

@@ -1,12 +1,12 @@
 """`ActivityHarness`: single activities and the preflight as plain calls against an API server, without Temporal.
 
-The fixture `harness` uses the simulated control plane, and in `make test-full` also the real one. Its StatefulSet has
-no pods. `activities_in_lab` uses a lab with running etcd members instead.
+The fixture `harness` uses the real control plane, or the simulated one on a machine without it. Its StatefulSet has no
+pods. `activities_in_lab` uses a lab with running etcd members instead.
 """
 
 import asyncio
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -22,7 +22,6 @@ from lab.client import LabClient
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
-from lab.pki import AdminPki
 from replace_etcd.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.survivors import Survivors
@@ -38,30 +37,16 @@ from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.backends.lab import LabBackend, as_asked, lab_backend
-from tests.support.lab.control_plane import client, pki, run_control_plane, scratch
+from tests.support.lab.control_plane import client, control_plane, pki, scratch
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.script import TARGET
 
-__all__ = ["ActivityHarness", "ScriptedRuns", "client", "now", "pki", "scratch"]
+__all__ = ["ActivityHarness", "ScriptedRuns", "client", "control_plane", "now", "pki", "scratch"]
 
 R = TypeVar("R", bound=StepResult)
 Input = TypeVar("Input", bound=BaseModel)
 IDENTITY = TemporalIdentity("temporal-1", "default")
 SETTINGS = Settings(failure_probe_seconds=0)
-
-
-@pytest.fixture(
-    scope="package",
-    params=[
-        "simulated",
-        pytest.param("real", marks=[pytest.mark.tier("all"), pytest.mark.needs("kubernetes")]),
-    ],
-)
-def control_plane(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki
-) -> Iterator[ControlPlane]:
-    with run_control_plane(request.param, tmp_path_factory.mktemp(request.param), pki) as started:
-        yield started
 
 
 @pytest.fixture

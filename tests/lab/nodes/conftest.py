@@ -15,13 +15,8 @@ from lab.layout import Layout
 from lab.options import LabOptions
 from lab.runner import running_lab
 
-KINDS = [
-    pytest.param("simulated", marks=[pytest.mark.tier("ci"), pytest.mark.needs("fallback")]),
-    pytest.param("real", marks=[pytest.mark.tier("ci"), pytest.mark.needs("kubernetes")]),
-]
 
-
-@pytest.fixture(scope="package", params=KINDS)
+@pytest.fixture(scope="package", params=[pytest.param("simulated", marks=pytest.mark.tier("all"))])
 def lab_directory(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The directory of a running lab that tests share; what breaks its etcd takes a lab of its own."""
     directory = tmp_path_factory.mktemp(f"lab-{request.param}")

@@ -13,7 +13,7 @@ from tests.lab.nodes import pods
 from tests.support.lab.remote_exec import execute
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 NODE = "node-3"
 
 

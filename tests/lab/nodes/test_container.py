@@ -10,7 +10,7 @@ from tests.support.lab.remote_exec import execute
 from tests.support.lab.scratch_namespace import Json, ScratchNamespace
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
 async def output(scratch: ScratchNamespace, pod: str, script: str) -> str:

@@ -11,7 +11,7 @@ from tests.support.lab.remote_exec import execute
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 Json = dict[str, Any]
 SCRATCH = {"volumes": [{"name": "scratch", "emptyDir": {}}]}

@@ -12,7 +12,7 @@ from tests.support.lab.remote_exec import STATUS, V4, V5, execute, read, session
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("protocol", [V4, V5])

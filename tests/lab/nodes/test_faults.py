@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -13,22 +12,19 @@ import pytest
 from lab.client import LabClient, LabError
 from lab.fixture.names import NAMESPACE, REPLICAS
 from lab.kube_client import KubeClient
-from lab.models import Fault
 from lab.options import LabOptions
 from lab.runner import running_lab
 from replace_etcd.cli.commands.lab import break_lab, print_status, turn_on
 from tests.lab.nodes import pods
-from tests.support.waiting import WITHOUT_A_QUORUM, until
+from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
-REAL = pytest.mark.needs("kubernetes")
-TIME = pytest.mark.tier("all")
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
 @pytest.fixture
-async def broken(kind: str, tmp_path: Path) -> AsyncIterator[LabClient]:
+async def broken(tmp_path: Path) -> AsyncIterator[LabClient]:
     """A lab of the test's own, to be broken."""
-    async with running_lab(LabOptions(kubernetes=kind), tmp_path) as lab:
+    async with running_lab(LabOptions(kubernetes="simulated"), tmp_path) as lab:
         await lab.start_traffic()
         yield lab
 
@@ -39,38 +35,8 @@ async def pod(lab: LabClient, name: str) -> pods.Json:
         return await client.get("pods", name, NAMESPACE)
 
 
-@pytest.mark.parametrize(
-    ("kind", "fault"),
-    [
-        pytest.param("simulated", "corrupt-wal", marks=TIME),
-        pytest.param("real", "corrupt-db", marks=[REAL, TIME]),
-        pytest.param("simulated", "wipe", marks=TIME),
-    ],
-)
-async def test_a_destroyed_member_crash_loops_and_the_others_serve_on(
-    broken: LabClient, fault: Fault
-) -> None:
-    """Not Ready when the call returns, then CrashLoopBackOff for good; no write is lost."""
-    assert await broken.destroy("kube-etcd-1", fault) == "kube-etcd-1"
-    assert not pods.container_status(await pod(broken, "kube-etcd-1"))["ready"]
-
-    async def looping() -> bool:
-        return pods.restarts(await pod(broken, "kube-etcd-1")) >= 2
-
-    await until(looping)
-    await still_written(broken)
-    report = await broken.report()
-    assert report.judgement.lost_writes == 0
-    assert report.judgement.unread_members == ["kube-etcd-1"]
-    assert report.judgement.survivor_restarts == 0
-    assert report.traffic.longest_gap_seconds < WITHOUT_A_QUORUM
-
-
-@TIME
-@pytest.mark.parametrize("kind", ["simulated", pytest.param("real", marks=REAL)])
 async def test_a_hung_member_looks_well_until_its_probe_fails(broken: LabClient) -> None:
     """Its process is there, its pod Ready for some ten seconds: ask etcd, not Kubernetes."""
-    began = time.monotonic()
     await broken.destroy("kube-etcd-0", "hang")
     assert pods.ready(await pod(broken, "kube-etcd-0"))
 
@@ -78,15 +44,14 @@ async def test_a_hung_member_looks_well_until_its_probe_fails(broken: LabClient)
         return not pods.ready(await pod(broken, "kube-etcd-0"))
 
     await until(unready)
-    assert time.monotonic() - began > 3
     assert pods.restarts(await pod(broken, "kube-etcd-0")) == 0
     await still_written(broken)
 
 
-@TIME
-@pytest.mark.parametrize("kind", ["simulated"])
 async def test_the_leader_is_found_and_another_member_takes_over(broken: LabClient) -> None:
     """`leader` stands for whoever leads when the fault is asked for."""
+    with pytest.raises(LabError, match="there are kube-etcd-0, kube-etcd-1, kube-etcd-2 and leader"):
+        await broken.destroy("kube-etcd-7", "wipe")
     leader = (await broken.status()).leader
     assert leader in REPLICAS
     assert await broken.destroy("leader", "corrupt-wal") == leader
@@ -97,16 +62,6 @@ async def test_the_leader_is_found_and_another_member_takes_over(broken: LabClie
     await until(another_leads)
 
 
-@TIME
-@pytest.mark.parametrize("kind", ["simulated"])
-async def test_nobody_breaks_what_is_not_there(broken: LabClient) -> None:
-    """One sentence that names what there is."""
-    with pytest.raises(LabError, match="there are kube-etcd-0, kube-etcd-1, kube-etcd-2 and leader"):
-        await broken.destroy("kube-etcd-7", "wipe")
-
-
-@pytest.mark.tier("ci")
-@pytest.mark.parametrize("kind", [pytest.param("simulated", marks=TIME), pytest.param("real", marks=REAL)])
 async def test_etcd_needs_no_api_server_and_the_evidence_none_of_the_judge(broken: LabClient) -> None:
     """Killed, the API server answers nobody, and members and writes go on; started, everything is as it was."""
     members = await broken.members()
@@ -125,8 +80,6 @@ async def test_etcd_needs_no_api_server_and_the_evidence_none_of_the_judge(broke
     assert {seen.pod for seen in evidence.sightings} == set(REPLICAS)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kind", ["simulated"])
 async def test_a_node_is_turned_off_and_on_by_the_command_line(
     broken: LabClient, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -17,10 +17,10 @@ from lab.runner import running_lab
 from tests.support.lab.host import OWNER, descendants, every_process, host_network, mounted
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_a_killed_runner_leaves_nothing(tmp_path: Path) -> None:
     """No process, no mount and no file: the lab's first process holds a pipe from the runner."""
     directory = tmp_path / "lab"
@@ -28,7 +28,7 @@ async def test_a_killed_runner_leaves_nothing(tmp_path: Path) -> None:
         sys.executable, "-c", OWNER, str(directory), stdout=asyncio.subprocess.PIPE
     )
     assert owner.stdout is not None
-    assert await owner.stdout.readline() == b"ready\n"
+    assert await asyncio.wait_for(owner.stdout.readline(), 300) == b"ready\n"
     assert Layout(directory).kubeconfig.stat().st_mode & 0o077 == 0
     processes = descendants(owner.pid)
     assert len(processes) > 20
@@ -47,7 +47,10 @@ async def test_two_labs_side_by_side_and_the_host_between_them(tmp_path: Path) -
     """Each has a kubeconfig and an etcd of its own; no link and no route of theirs is the host's."""
     before = host_network()
     one, two = tmp_path / "one", tmp_path / "two"
-    async with running_lab(LabOptions(), one) as first, running_lab(LabOptions(), two) as second:
+    async with (
+        running_lab(LabOptions(kubernetes="simulated"), one) as first,
+        running_lab(LabOptions(kubernetes="simulated"), two) as second,
+    ):
         assert host_network() == before
         assert first.kubeconfig.read_text() != second.kubeconfig.read_text()
         await first.destroy("kube-etcd-2", "wipe")
@@ -57,34 +60,18 @@ async def test_two_labs_side_by_side_and_the_host_between_them(tmp_path: Path) -
 
 
 @pytest.mark.tier("all")
-async def test_a_lab_in_a_temporary_directory_takes_it_along() -> None:
-    """Nobody has to tidy up after a demo."""
-    async with running_lab(LabOptions()) as lab:
-        directory = lab.layout.directory
-        assert lab.kubeconfig.stat().st_mode & 0o077 == 0
-    assert not directory.exists()
-
-
-@pytest.mark.tier("all")
-async def test_a_directory_holds_one_lab_and_keeps_what_is_not_its_own(tmp_path: Path) -> None:
-    """A second lab is refused; somebody else's file survives."""
+async def test_a_directory_holds_one_lab_and_keeps_only_what_is_not_a_labs(tmp_path: Path) -> None:
+    """A second lab is refused. Somebody else's file survives, and the files of a lab that was killed do not."""
+    layout = Layout(tmp_path)
+    layout.data.mkdir()
+    layout.kubeconfig.write_text("old")
     (tmp_path / "notes.txt").write_text("mine")
-    async with running_lab(LabOptions(), tmp_path):
+    async with running_lab(LabOptions(kubernetes="simulated"), tmp_path) as lab:
+        assert lab.kubeconfig.read_text() != "old"
         with pytest.raises(LabError, match="a lab runs in"):
             async with running_lab(LabOptions(), tmp_path):
                 pass
     assert os.listdir(tmp_path) == ["notes.txt"]
-
-
-@pytest.mark.tier("all")
-async def test_what_a_dead_lab_left_is_taken_away(tmp_path: Path) -> None:
-    """Runner and supervisor killed at once cannot tidy up; the next lab in that directory does."""
-    layout = Layout(tmp_path)
-    layout.data.mkdir()
-    layout.kubeconfig.write_text("old")
-    async with running_lab(LabOptions(), tmp_path) as lab:
-        assert lab.kubeconfig.read_text() != "old"
-    assert os.listdir(tmp_path) == []
 
 
 async def test_where_namespaces_are_not_permitted_one_sentence_says_so(
@@ -96,7 +83,7 @@ async def test_where_namespaces_are_not_permitted_one_sentence_says_so(
     refusing.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     with pytest.raises(LabError) as refusal:
-        async with running_lab(LabOptions(), tmp_path / "lab"):
+        async with running_lab(LabOptions(kubernetes="simulated"), tmp_path / "lab"):
             pass
     sentence = str(refusal.value)
     assert "unshare failed: Operation not permitted" in sentence

@@ -13,7 +13,7 @@ from tests.support.lab.remote_exec import execute
 from tests.support.lab.scratch_namespace import ScratchNamespace, uid_of
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 READY_FILE = "/tmp/ready"  # noqa: S108 - the container's own
 

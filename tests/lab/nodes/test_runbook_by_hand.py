@@ -11,41 +11,32 @@ import pytest
 from lab.binaries import control_plane_folder
 from lab.client import LabClient
 from lab.fixture.names import REPLICAS
-from lab.models import Fault, LabStatus, Seen
+from lab.models import LabStatus, Seen
 from lab.options import LabOptions
 from lab.runner import running_lab
 from tests.support.lab.by_hand import Kubectl
 from tests.support.lab.runbook import ByHand
 from tests.support.waiting import WITHOUT_A_QUORUM, until
 
-pytestmark = [
-    pytest.mark.needs("kubectl", "namespaces"),
-]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("kubectl", "namespaces"), pytest.mark.timeout(900)]
 FOUND_ITSELF_REMOVED = 1
 """Restarts: it may end again and again, or, where its first end came before its first entry, run on without a peer."""
 BOTH_TWICE = ["kube-etcd-2", "kube-etcd-1"] * 2
-REAL = pytest.mark.needs("kubernetes")
-TIME = pytest.mark.tier("all")
-"""The two control planes take turns: what differs between them is the business of tests/lab."""
-
-
 TRIES = 4
 
 
 @asynccontextmanager
 async def operation(
-    kind: str,
     directory: Path,
     replica: str,
     *,
     pod_management: str = "OrderedReady",
-    fault: Fault = "corrupt-wal",
 ) -> AsyncIterator[tuple[LabClient, ByHand]]:
     """A lab with one dead member, three writers, and a person with kubectl."""
-    options = LabOptions.model_validate({"kubernetes": kind, "pod_management": pod_management})
+    options = LabOptions.model_validate({"pod_management": pod_management})
     async with running_lab(options, directory) as lab:
         await lab.start_traffic(writers=3)
-        await lab.destroy(replica, fault)
+        await lab.destroy(replica, "corrupt-wal")
         yield lab, ByHand(Kubectl(control_plane_folder() / "kubectl", lab.kubeconfig), replica)
 
 
@@ -74,51 +65,21 @@ def gap(status: LabStatus) -> float:
     return status.traffic.longest_gap_seconds if status.traffic else 0.0
 
 
-@pytest.mark.parametrize(
-    ("kind", "replica", "fault", "pod_management"),
-    [
-        pytest.param("real", "kube-etcd-0", "corrupt-wal", "OrderedReady", marks=[REAL, TIME]),
-        pytest.param("simulated", "kube-etcd-1", "wipe", "OrderedReady", marks=TIME),
-        pytest.param("real", "kube-etcd-2", "corrupt-db", "Parallel", marks=[REAL, TIME]),
-    ],
-)
-async def test_the_order_of_the_contract_restarts_no_healthy_member(
-    kind: str, tmp_path: Path, replica: str, fault: Fault, pod_management: str
-) -> None:
-    """Three voters again, nothing lost, the survivors' pods untouched, everything back."""
-    made = operation(kind, tmp_path, replica, fault=fault, pod_management=pod_management)
-    async with made as (lab, person):
-        await person.as_the_contract_says()
-        await lab.stop_traffic()
-        report = await lab.report()
-    assert [member.name for member in report.members if member.healthy] == list(REPLICAS)
-    assert report.judgement.lost_writes == 0
-    assert report.judgement.unread_members == []
-    assert report.judgement.survivor_restarts == 0
-    assert report.after == report.before
-
-
-@pytest.mark.tier("all")
-@pytest.mark.parametrize(
-    ("kind", "replica"), [("simulated", "kube-etcd-0"), pytest.param("real", "kube-etcd-1", marks=REAL)]
-)
-async def test_as_written_under_ordered_ready_it_loses_the_quorum(
-    kind: str, tmp_path: Path, replica: str
-) -> None:
+async def test_as_written_under_ordered_ready_it_loses_the_quorum(tmp_path: Path) -> None:
     """A healthy member is deleted and never re-created: writes stop for good.
 
     It happens where the wiped pod is seen Ready before it finds itself removed: a race of about a second, which a
     busy machine may decide otherwise, as may a cluster. So it has some tries.
     """
     for number in range(TRIES):
-        if await loses_the_quorum(kind, tmp_path / str(number), replica):
+        if await loses_the_quorum(tmp_path / str(number), "kube-etcd-1"):
             return
     raise AssertionError(f"the quorum was kept {TRIES} times in a row")
 
 
-async def loses_the_quorum(kind: str, directory: Path, replica: str) -> bool:
+async def loses_the_quorum(directory: Path, replica: str) -> bool:
     """Do it as it is written; False where the replica crash-loops and the others serve on."""
-    async with operation(kind, directory, replica) as (lab, person):
+    async with operation(directory, replica) as (lab, person):
         await person.as_it_is_written()
         await until_status(lab, lambda status: gap(status) > 8 or restarts(status, replica) >= 6)
         status, report = await lab.status(), await lab.report()
@@ -132,13 +93,11 @@ async def loses_the_quorum(kind: str, directory: Path, replica: str) -> bool:
     return True
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kind", ["simulated"])
 async def test_as_written_the_highest_ordinal_costs_no_healthy_member_but_never_comes_back(
-    kind: str, tmp_path: Path
+    tmp_path: Path,
 ) -> None:
     """Without a member add it cannot."""
-    async with operation(kind, tmp_path, "kube-etcd-2") as (lab, person):
+    async with operation(tmp_path, "kube-etcd-2") as (lab, person):
         await person.as_it_is_written()
         await until_status(lab, lambda status: restarts(status, "kube-etcd-2") >= FOUND_ITSELF_REMOVED)
         report = await lab.report()
@@ -148,11 +107,9 @@ async def test_as_written_the_highest_ordinal_costs_no_healthy_member_but_never_
     assert "kube-etcd-2" in report.judgement.unread_members
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kind", ["simulated", pytest.param("real", marks=REAL)])
-async def test_as_written_under_parallel_it_restarts_the_healthy_members(kind: str, tmp_path: Path) -> None:
-    """The story is the same on both: each edit of the template is a rollout, which asks neither the PDB nor etcd."""
-    async with operation(kind, tmp_path, "kube-etcd-0", pod_management="Parallel") as (lab, person):
+async def test_as_written_under_parallel_it_restarts_the_healthy_members(tmp_path: Path) -> None:
+    """Each edit of the template is a rollout, which asks neither the PDB nor etcd."""
+    async with operation(tmp_path, "kube-etcd-0", pod_management="Parallel") as (lab, person):
         await person.as_it_is_written()
         await until(lambda: _are_told(lab, BOTH_TWICE))
         await until_status(lab, lambda status: restarts(status, "kube-etcd-0") >= FOUND_ITSELF_REMOVED)

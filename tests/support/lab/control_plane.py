@@ -1,7 +1,7 @@
-"""Fixtures: one control plane of each kind for a whole test folder, and a namespace for each test.
+"""Fixtures: one control plane for a whole test folder, and a namespace for each test.
 
-Each test states what a client of the API sees, and runs on both kinds, so the simulated control plane is checked
-against the real one. The control planes run on the host's loopback. The only nodes are those that a test creates.
+The control plane is the real one, and the simulated one only on a machine without the real one. It runs on the host's
+loopback. The only nodes are those that a test creates.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.binaries import default_control_plane
 from lab.control_plane import ControlPlane
 from lab.control_plane.real import RealControlPlane
 from lab.control_plane.simulated import NODE_GRACE, SimulatedControlPlane
@@ -22,12 +23,8 @@ from lab.pki import AdminPki
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
-KINDS = ["simulated", pytest.param("real", marks=pytest.mark.needs("kubernetes"))]
-COMPARED = [
-    pytest.param("simulated", marks=pytest.mark.tier("all")),
-    pytest.param("real", marks=[pytest.mark.tier("all"), pytest.mark.needs("kubernetes")]),
-]
-"""For tests that run none of the product, and only compare the simulated control plane with the real one."""
+SIMULATED = [pytest.param("simulated", marks=pytest.mark.tier("all"))]
+"""For tests of the simulated control plane itself, which run none of the product."""
 
 
 @pytest.fixture(scope="session")
@@ -36,11 +33,11 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> AdminPki:
     return AdminPki(tmp_path_factory.mktemp("pki"))
 
 
-@pytest.fixture(scope="package", params=KINDS)
+@pytest.fixture(scope="package", params=[default_control_plane()])
 def control_plane(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, pki: AdminPki
 ) -> Iterator[ControlPlane]:
-    """A running control plane; each test that uses it runs on the simulated and on the real one."""
+    """A running control plane. Its kind is part of the test's id, by which tests are scheduled."""
     with run_control_plane(request.param, tmp_path_factory.mktemp(request.param), pki) as started:
         yield started
 

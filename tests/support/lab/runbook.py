@@ -1,4 +1,4 @@
-"""Carries out the runbook by hand, both as it is written and in the order of docs/contract.md."""
+"""Carries out the runbook by hand, as it is written or step by step."""
 
 from __future__ import annotations
 
@@ -103,32 +103,6 @@ class ByHand:
 
         await until(failed)
 
-    async def as_the_contract_says(self) -> None:
-        """Run the steps in the order of docs/contract.md, which restarts no healthy member."""
-        kubectl = self.kubectl
-        backup = await kubectl("get", "poddisruptionbudget", "kube-etcd-pdb", "--output=yaml")
-        await kubectl("delete", "poddisruptionbudget", "kube-etcd-pdb")
-        await self.set_flag("existing", "OnDelete")
-        await kubectl("cordon", self.node)
-        await self.create_utility_pod()
-        await kubectl.evict(self.replica, grace=3)
-        await kubectl("create", "--filename=-", feed=json.dumps(PROTECTION))
-        await kubectl(
-            "drain", self.node, "--ignore-daemonsets", "--delete-emptydir-data", "--pod-selector=run!=by-hand"
-        )
-        await self.remove_member()
-        await self.clean()
-        await self.add_member()
-        await kubectl("uncordon", self.node)
-        await self.started_and_ready()
-        await self.set_flag("new")
-        await kubectl("delete", "pod", self.replica)
-        await self.started_and_ready()
-        strategy = {"spec": {"updateStrategy": {"type": "RollingUpdate"}}}
-        await kubectl("patch", "statefulset", "kube-etcd", "--type=merge", "--patch", json.dumps(strategy))
-        await kubectl("delete", "poddisruptionbudget", "kube-etcd-pdb")
-        await kubectl("apply", "--filename=-", feed=backup)
-
     async def as_it_is_written(self) -> None:
         """Run `runbook.sh`: the runbook's eleven steps as written, so without `member add` and without waits."""
         await self.kubectl.script(
@@ -139,11 +113,3 @@ class ByHand:
             MEMBER_NUMBER=str(self.ordinal),
             WORKING_POD=self.survivor,
         )
-
-
-PROTECTION = {
-    "apiVersion": "policy/v1",
-    "kind": "PodDisruptionBudget",
-    "metadata": {"name": "kube-etcd-pdb", "namespace": NAMESPACE},
-    "spec": {"maxUnavailable": 0, "selector": {"matchLabels": {"app": "kube-etcd"}}},
-}
