@@ -22,7 +22,7 @@ from lab.nodes.tasks import cancelled
 
 PREFIX = "lab/write/"
 PERIOD = float(os.environ.get("LAB_WRITE_SECONDS", "0.03"))
-"""Seconds between a writer's writes, and so the resolution of the gaps. The tests write less often, to save CPU time."""
+"""Seconds between a writer's writes, and so the resolution of the gaps. The tests write less often."""
 TIMEOUT = 0.5
 TRY_AGAIN = PERIOD * 5 / 3
 FILL_CHUNK = 256 * 1024
