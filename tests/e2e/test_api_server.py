@@ -2,7 +2,7 @@
 
 The faults are real: the API server and its etcd are killed and frozen, API Priority and Fairness rejects requests,
 tokens become invalid, node agents die. Only the interrupted exec, which no signal can time, is injected on the
-connection. Each test ends with the judge's verdict (judged.py).
+connection. One replacement meets a fault at several steps, and the judge (judged.py) gives the verdict.
 """
 
 from __future__ import annotations
@@ -10,11 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from lab.client import LabClient
+from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
@@ -24,8 +26,6 @@ from tests.support.faults.proxy import Rule, drop_in_the_middle, on
 from tests.support.judged import judged
 from tests.support.meddling import Handle, into_the_drain, let_it_drain, nothing_left
 from tests.support.product import (
-    REAL,
-    SIMULATED,
     WITHIN,
     ProductHarness,
     product_behind_proxy,
@@ -35,7 +35,7 @@ from tests.support.product import (
 from tests.support.waiting import until
 from tests.support.worker_account import ACCOUNT, USER, identity, product_with_account
 
-pytestmark = [pytest.mark.timeout(1320), pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(900), pytest.mark.needs("namespaces")]
 
 STEPS = (
     *("preflight", "claim_replacement_record", "take_node", "back_up_pod_disruption_budget"),
@@ -47,7 +47,7 @@ STEPS = (
     *("restore_update_strategy", "restore_pod_disruption_budget", "verify_replacement"),
     "delete_replacement_record",
 )
-ALL_WITHIN = 1200.0
+ALL_WITHIN = 800.0
 SLOWLY = {"REPLACE_ETCD_API_QPS": "4", "REPLACE_ETCD_API_BURST": "1"}
 """So that the short steps last long enough to be seen."""
 WORST = ("preflight", "evict_failed_pod", "remove_member", "restart_replaced_pod")
@@ -99,66 +99,58 @@ async def _has_failed(handle: Handle) -> bool:
     return bool(await failure(handle))
 
 
+async def ends_well(product: ProductHarness, handle: Handle) -> None:
+    result = await product.result(handle)
+    await nothing_left(product)
+    replaced(result, await product.judgement())
+
+
 @pytest.mark.parametrize(
-    ("steps", "kubernetes"),
-    [
-        pytest.param(WORST, *REAL.values, marks=[*REAL.marks, pytest.mark.tier("all")]),
-        pytest.param(WORST, "simulated", marks=pytest.mark.tier("all")),
-        pytest.param(STEPS, "simulated", marks=pytest.mark.tier("all")),
-        pytest.param(STEPS, *REAL.values, marks=[*REAL.marks, pytest.mark.tier("all")]),
-    ],
-    ids=["the worst steps-real", "the worst steps-simulated", "every step-simulated", "every step-real"],
+    ("steps", "options"),
+    [(WORST, {}), (STEPS, {"kubernetes": "simulated"})],
+    ids=["the worst steps", "every step"],
 )
 async def test_run_survives_api_server_kills_during_steps(
-    tmp_path: Path, kubernetes: str, steps: Sequence[str]
+    tmp_path: Path, options: dict[str, str], steps: Sequence[str]
 ) -> None:
-    """A step may end between two polls, so up to three steps may be missed."""
+    """A step may end between two polls, so up to three steps may be missed. A real API server is slow to start."""
     settings = SLOWLY if steps == STEPS else {}
-    async with judged_product(
-        LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path, **settings
-    ) as product:
+    async with judged_product(LabOptions.model_validate(options), tmp_path, **settings) as product:
         await product.destroy()
         handle = await product.start()
         met = await at_each(product, handle, steps, lambda: killed(product.lab))
-        result = await product.result(handle)
-        await nothing_left(product)
-        replaced(result, await product.judgement())
+        await ends_well(product, handle)
     assert len(met) >= len(steps) - 3, set(steps) - met
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-@pytest.mark.parametrize("step", ["join_existing_on_delete", "evict_failed_pod", "remove_member"])
-async def test_run_survives_an_api_server_that_hangs_until_an_attempt_times_out(
-    tmp_path: Path, kubernetes: str, step: str
-) -> None:
+async def test_run_survives_an_api_server_that_hangs_until_an_attempt_times_out(tmp_path: Path) -> None:
     """Pending requests take effect when the API server resumes, long after their attempt has ended."""
-    async with judged_product(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as product:
+    steps = ("join_existing_on_delete", "evict_failed_pod", "remove_member")
+    async with judged_product(LabOptions(), tmp_path, **SLOWLY) as product:
+
+        async def hang() -> None:
+            await product.lab.control_plane("pause")
+            await until(lambda: _has_failed(handle), within=WITHIN)
+            await product.lab.control_plane("resume")
+
         await product.destroy()
         handle = await product.start()
-        await product.reach(handle, step)
-        await product.lab.control_plane("pause")
-        await until(lambda: _has_failed(handle), within=WITHIN)
-        await product.lab.control_plane("resume")
-        result = await product.result(handle)
-        await nothing_left(product)
-        replaced(result, await product.judgement())
+        assert await at_each(product, handle, steps, hang) == set(steps)
+        await ends_well(product, handle)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_run_survives_a_slow_api_server(tmp_path: Path, kubernetes: str) -> None:
+async def test_run_survives_a_slow_api_server(tmp_path: Path) -> None:
     """Every answer takes up to a second and a half, from the beginning to the end."""
-    async with judged_product(LabOptions.model_validate({"kubernetes": kubernetes}), tmp_path) as product:
+    async with judged_product(LabOptions(kubernetes="simulated"), tmp_path) as product:
         await product.destroy()
         slowing = asyncio.create_task(_stutter(product.lab))
         try:
-            result = await product.result(await product.start())
+            handle = await product.start()
+            await product.result(handle)
         finally:
-            slowing.cancel()
+            await cancelled(slowing)
             await product.lab.control_plane("resume")
-        await nothing_left(product)
-        replaced(result, await product.judgement())
+        await ends_well(product, handle)
 
 
 async def _stutter(lab: LabClient) -> None:
@@ -169,65 +161,56 @@ async def _stutter(lab: LabClient) -> None:
         await asyncio.sleep(0.3)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [REAL])
-@pytest.mark.parametrize("step", ["preflight", "evict_failed_pod", "remove_member"])
-async def test_run_survives_an_overloaded_api_server(tmp_path: Path, kubernetes: str, step: str) -> None:
+@pytest.mark.needs("kubectl")
+async def test_run_survives_an_overloaded_api_server(tmp_path: Path) -> None:
     """API Priority and Fairness answers 429 with Retry-After to everything but established watches."""
+    steps = ("preflight", "evict_failed_pod", "remove_member")
     async with (
-        identity(kubernetes, tmp_path, whole_node=True) as who,
+        identity("real", tmp_path, whole_node=True) as who,
         product_with_account(who, tmp_path) as product,
         judged(product.lab, product.client),
     ):
+
+        async def is_rejected() -> bool:
+            return "429" in await failure(handle)
+
+        async def overload() -> None:
+            async with too_busy_for(who.admin, "no-seat", USER):
+                await until(is_rejected, within=240)
+
+        await product.replace_worker(**SLOWLY)
         await product.destroy()
         handle = await product.start()
-        await product.reach(handle, step)
-        async with too_busy_for(who.admin, "no-seat", USER):
-            await until(lambda: _has_failed(handle), within=WITHIN)
-            assert "429" in await failure(handle)
-        result = await product.result(handle)
-        await nothing_left(product)
-        replaced(result, await product.judgement())
+        assert await at_each(product, handle, steps, overload) == set(steps)
+        await ends_well(product, handle)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-@pytest.mark.parametrize(
-    "command",
-    ["hashkv", "member.*remove", "member.*add", "/bin/sh"],
-    ids=["question of the preflight", "removal", "addition", "script in the utility Pod"],
-)
-async def test_run_survives_an_interrupted_exec(tmp_path: Path, kubernetes: str, command: str) -> None:
-    """The command continues in the container, and the worker never receives its exit status."""
-    lab = newer_etcd(kubernetes=kubernetes)
-    async with product_behind_proxy(tmp_path, lab) as product, judged(product.lab, product.client):
-        rule = Rule(on(path=rf"/exec\?.*command=[^&]*{command}"), drop_in_the_middle)
-        product.set_proxy_rules(rule)
+@pytest.mark.needs("etcd-3.5")
+async def test_run_survives_interrupted_execs(tmp_path: Path) -> None:
+    """Each command continues in the container, and the worker never receives its exit status."""
+    rules = {
+        command: Rule(on(path=rf"/exec\?.*command=[^&]*{command}"), drop_in_the_middle)
+        for command in ("hashkv", "member.*remove", "member.*add", "/bin/sh")
+    }
+    async with product_behind_proxy(tmp_path) as product, judged(product.lab, product.client):
+        product.set_proxy_rules(*rules.values())
         await product.destroy()
-        result = await product.result(await product.start())
-        await nothing_left(product)
-        replaced(result, await product.judgement())
-    assert rule.met == 1
+        await ends_well(product, await product.start())
+    assert {command: rule.met for command, rule in rules.items()} == dict.fromkeys(rules, 1)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-@pytest.mark.parametrize(("node", "step"), [("node-2", "create_utility_pod"), ("node-1", "promote_member")])
-async def test_run_survives_a_node_that_becomes_not_ready(
-    tmp_path: Path, kubernetes: str, node: str, step: str
-) -> None:
+@pytest.mark.needs("etcd-3.5")
+async def test_run_survives_nodes_that_become_not_ready(tmp_path: Path) -> None:
     """The agent of the failed replica's node dies before the removal, a survivor's after it; etcd keeps serving."""
-    lab = newer_etcd(kubernetes=kubernetes)
-    async with judged_product(lab, tmp_path) as product:
+    async with judged_product(newer_etcd(), tmp_path) as product:
         await product.destroy()
         handle = await product.start()
-        await product.reach(handle, step)
-        await product.lab.set_agent(node, running=False)
-        await until(lambda: _is_silent(product, node), within=WITHIN)
-        await product.lab.set_agent(node, running=True)
-        result = await product.result(handle)
-        await nothing_left(product)
-        replaced(result, await product.judgement())
+        for node, step in (("node-2", "create_utility_pod"), ("node-1", "promote_member")):
+            await product.reach(handle, step)
+            await product.lab.set_agent(node, running=False)
+            await until(partial(_is_silent, product, node), within=WITHIN)
+            await product.lab.set_agent(node, running=True)
+        await ends_well(product, handle)
 
 
 async def _is_silent(product: ProductHarness, name: str) -> bool:
@@ -236,14 +219,11 @@ async def _is_silent(product: ProductHarness, name: str) -> bool:
     return not node_is_ready(node)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [REAL])
-async def test_invalid_token_is_reported_and_a_worker_with_a_new_token_continues(
-    tmp_path: Path, kubernetes: str
-) -> None:
+@pytest.mark.needs("kubectl")
+async def test_invalid_token_is_reported_and_a_worker_with_a_new_token_continues(tmp_path: Path) -> None:
     """A token that becomes invalid during the run is reported in one clear sentence."""
     async with (
-        identity(kubernetes, tmp_path, whole_node=True) as who,
+        identity("real", tmp_path, whole_node=True) as who,
         product_with_account(who, tmp_path) as product,
         judged(product.lab, product.client),
     ):
@@ -256,6 +236,4 @@ async def test_invalid_token_is_reported_and_a_worker_with_a_new_token_continues
         await who.grant(whole_node=True)
         await product.worker.start()
         await let_it_drain(product)
-        result = await product.result(handle)
-        await nothing_left(product)
-        replaced(result, await product.judgement())
+        await ends_well(product, handle)

@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import os
-import sys
 from pathlib import Path
 
 import pytest
@@ -15,9 +13,9 @@ from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.cluster import EVENT, PDB
 from replace_etcd.models.result import Outcome
 from tests.support.afterwards import BLOCKING
-from tests.support.product import NAMESPACE, WITHIN, product_in_lab, replaced
+from tests.support.product import NAMESPACE, WITHIN, product_in_lab, replaced, run_cli
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
 def settings(directory: Path, **more: str) -> dict[str, str]:
@@ -37,14 +35,9 @@ async def recorded(store: AuditStore, run_id: str, outcome: Outcome) -> Replacem
 
 async def command(environment: dict[str, str], *words: str) -> str:
     """`replace-etcd audit`, as people call it."""
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "replace_etcd.cli", "audit", *words),
-        env={**os.environ, **environment},
-        stdout=asyncio.subprocess.PIPE,
-    )
-    out, _ = await process.communicate()
-    assert process.returncode == 0
-    return out.decode()
+    code, output, errors = await run_cli(["audit", *words], environment)
+    assert code == 0, errors
+    return output
 
 
 @pytest.mark.tier("all")
@@ -52,7 +45,7 @@ async def test_terminated_run_and_the_next_run_are_both_audited(
     tmp_path: Path,
 ) -> None:
     environment = settings(tmp_path)
-    async with product_in_lab(LabOptions(), tmp_path, **environment) as product:
+    async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path, **environment) as product:
         await product.cluster.create(PDB, BLOCKING, "user-cluster-2")
         await product.destroy()
         run = await product.start(incident="INC-77", requested_by="ann")
@@ -102,7 +95,7 @@ async def test_terminated_run_and_the_next_run_are_both_audited(
 async def test_unreachable_store_blocks_no_run_and_is_updated_when_it_returns(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("a file where the store's folder should be")
     environment = settings(tmp_path)
-    async with product_in_lab(LabOptions(), tmp_path, **environment) as product:
+    async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path, **environment) as product:
         await product.destroy()
         run = await product.start()
         replaced(await product.result(run), await product.judgement())

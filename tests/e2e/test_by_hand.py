@@ -6,12 +6,12 @@ step or before a chosen command, so that the moment is the same on every machine
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 import pytest
+import pytest_asyncio
 import temporalio.client
 from temporalio.client import Client, WorkflowHandle
 from temporalio.contrib.pydantic import pydantic_data_converter
@@ -20,7 +20,6 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 from lab.binaries import control_plane_folder
 from lab.models import LabReport
 from lab.options import LabOptions
-from lab.temporal_server import running_temporal
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, CommandResult
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import BY_HAND, Record
@@ -32,19 +31,18 @@ from tests.support.afterwards import nothing_left_behind
 from tests.support.backends.lab import lab_backend
 from tests.support.product import (
     NAMESPACE,
-    REAL,
     WITHIN,
     ProductHarness,
     as_before,
     nothing_lost,
-    product_in_lab,
+    running_product,
 )
+from tests.support.shared_lab import with_failed_member
 from worker import working
 
-pytestmark = pytest.mark.needs("kubectl")
+pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.timeout(600)]
 SETTINGS = Settings(failure_probe_seconds=1, graceful_shutdown_seconds=0)
 LEARNER = {"join_as": "learner"}
-Kubernetes = Literal["simulated", "real"]
 Meddling = Callable[[ProductHarness], Awaitable[None]]
 
 
@@ -106,32 +104,21 @@ class _StoppingCluster:
         return await self._cluster.execute(namespace, pod, container, command, **limits)
 
 
-@asynccontextmanager
-async def stopped(
-    stop: Stop,
-    directory: Path,
-    *,
-    kubernetes: Kubernetes = "simulated",
-    settings: Settings = SETTINGS,
-    **request: Any,
-) -> AsyncIterator[ProductHarness]:
-    """A lab in which a replacement has come as far as the stop; its worker and its Temporal are gone."""
-    async with lab_backend(LabOptions(kubernetes=kubernetes)) as backend:
-        async with running_temporal(directory) as server:
-            client = await Client.connect(
-                server.address, data_converter=pydantic_data_converter, interceptors=[stop]
-            )
-            product = ProductHarness(backend, client, server, directory)
-            await product.destroy()
-            await service.register_search_attributes(client)
-            stop.product = product
-            async with working(
-                client, await _tools(client, _StoppingCluster(backend.cluster, stop), settings)
-            ):
-                handle = await product.start(**request)
-                await _until(stop.reached, handle)
-                await handle.terminate("gone")
-        yield product
+async def run_until(
+    product: ProductHarness, stop: Stop, settings: Settings = SETTINGS, **request: Any
+) -> Record:
+    """Let a replacement come as far as the stop, end its workflow and its worker, and return its record."""
+    client = await Client.connect(
+        product.temporal.address, data_converter=pydantic_data_converter, interceptors=[stop]
+    )
+    await with_failed_member(product)
+    await service.register_search_attributes(client)
+    stop.product = product
+    async with working(client, await _tools(client, _StoppingCluster(product.cluster, stop), settings)):
+        handle = await product.start(**request)
+        await _until(stop.reached, handle)
+        await handle.terminate("gone")
+    return await record_of(product)
 
 
 async def _tools(client: Client, cluster: AdminCluster, settings: Settings) -> Toolbox:
@@ -236,109 +223,106 @@ def whole(report: LabReport, old_member_id: str) -> None:
     assert old_member_id not in {member.id for member in report.members}
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize(
-    ("behind", "phase", "kubernetes"),
-    [
-        pytest.param("join_existing_on_delete", Phase.PROTECTING, "simulated"),
-        pytest.param("wait_until_failed_pod_is_gone", Phase.DRAINING, "real", marks=REAL.marks),
-        pytest.param("take_snapshot", Phase.SNAPSHOTTING, "simulated"),
-    ],
-)
-async def test_instructions_roll_back_before_the_removal(
-    behind: str, phase: Phase, kubernetes: Kubernetes, tmp_path: Path
-) -> None:
-    settings = SETTINGS.model_copy(update={"snapshot_dir": tmp_path})
-    async with stopped(Stop(behind=behind), tmp_path, kubernetes=kubernetes, settings=settings) as product:
-        assert (await record_of(product)).phase is phase
-        await led_back(product, Person(product, tmp_path))
+@pytest_asyncio.fixture(scope="class", loop_scope="class")
+async def product(request, tmp_path_factory):
+    """The lab of one class, with a Temporal server that the person cannot reach, and without a worker."""
+    async with running_product(lab_backend(request.cls.LAB), tmp_path_factory.mktemp("product")) as started:
+        yield started
+
+
+@pytest.fixture
+def person(product, tmp_path):
+    return Person(product, tmp_path)
 
 
 @pytest.mark.tier("all")
-async def test_instructions_finish_an_interrupted_rollback(tmp_path: Path) -> None:
-    """The instructions are followed twice: every step is idempotent."""
+@pytest.mark.asyncio(loop_scope="class")
+class TestBeforeTheRemoval:
+    LAB = LabOptions()
 
-    async def cancel(product: ProductHarness) -> None:
-        await product.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}").cancel()
+    @pytest.mark.parametrize(
+        ("behind", "phase"),
+        [
+            ("join_existing_on_delete", Phase.PROTECTING),
+            ("wait_until_failed_pod_is_gone", Phase.DRAINING),
+            ("take_snapshot", Phase.SNAPSHOTTING),
+        ],
+    )
+    async def test_instructions_roll_back(self, product, person, tmp_path, behind, phase):
+        settings = SETTINGS.model_copy(update={"snapshot_dir": tmp_path})
+        assert (await run_until(product, Stop(behind=behind), settings)).phase is phase
+        await led_back(product, person)
 
-    stop = Stop(behind="restore_flag_and_strategy", before=("protect_survivors", cancel))
-    async with stopped(stop, tmp_path) as product:
-        assert (await record_of(product)).phase is Phase.ROLLING_BACK
-        person = Person(product, tmp_path)
+    async def test_instructions_finish_an_interrupted_rollback(self, product, person):
+        """The instructions are followed twice: every step is idempotent."""
+
+        async def cancel(product):
+            await product.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}").cancel()
+
+        stop = Stop(behind="restore_flag_and_strategy", before=("protect_survivors", cancel))
+        assert (await run_until(product, stop)).phase is Phase.ROLLING_BACK
         await person.follows(without_the_last_step(await person.reads()))
         await led_back(product, person)
 
 
-@pytest.mark.tier("all")
-async def test_instructions_carry_out_a_removal_that_was_never_sent(tmp_path: Path) -> None:
-    """The record says `removing`, but the member is still listed; the instructions are followed twice."""
-    async with stopped(Stop(command="member remove"), tmp_path) as product:
-        record = await record_of(product)
-        assert record.phase is Phase.REMOVING
-        assert record.member_id in {member.id for member in (await product.lab.status()).members}
-        person = Person(product, tmp_path)
-        await person.follows(without_the_last_step(await person.reads()))
+@pytest.mark.tier("ci")
+@pytest.mark.asyncio(loop_scope="class")
+class TestAfterTheWipe:
+    LAB = LabOptions()
+
+    async def test_instructions_lead_to_three_voters(self, product, person):
+        record = await run_until(product, Stop(behind="clean_data_directory"))
+        assert record.phase is Phase.CLEANING
         await led_forward(product, person, record.member_id)
 
 
-@pytest.mark.parametrize(
-    ("stop", "phase", "kubernetes", "request_fields"),
-    [
-        pytest.param(
-            *(Stop(behind="clean_data_directory"), Phase.CLEANING, "real", {}),
-            marks=[*REAL.marks, pytest.mark.tier("ci")],
-            id="cleaning",
-        ),
-        *(
-            pytest.param(stop, phase, "simulated", fields, id=phase.value, marks=pytest.mark.tier("all"))
-            for stop, phase, fields in (
-                (Stop(behind="add_member"), Phase.ADDING, {}),
-                (Stop(command="member promote"), Phase.REJOINING, LEARNER),
-                (Stop(behind="restore_initial_cluster_state"), Phase.RESTORING, {}),
-                (Stop(behind="verify_replacement"), Phase.VERIFYING, {}),
-            )
-        ),
-    ],
-)
-async def test_instructions_lead_to_three_voters_after_the_removal(
-    stop: Stop, phase: Phase, kubernetes: Kubernetes, request_fields: dict[str, Any], tmp_path: Path
-) -> None:
-    async with stopped(stop, tmp_path, kubernetes=kubernetes, **request_fields) as product:
-        record = await record_of(product)
+@pytest.mark.tier("all")
+@pytest.mark.asyncio(loop_scope="class")
+class TestInOtherPhasesAfterTheRemoval:
+    LAB = LabOptions(kubernetes="simulated")
+
+    async def test_instructions_carry_out_a_removal_that_was_never_sent(self, product, person):
+        """The record says `removing`, but the member is still listed; the instructions are followed twice."""
+        record = await run_until(product, Stop(command="member remove"))
+        assert record.phase is Phase.REMOVING
+        assert record.member_id in {member.id for member in (await product.lab.status()).members}
+        await person.follows(without_the_last_step(await person.reads()))
+        await led_forward(product, person, record.member_id)
+
+    @pytest.mark.parametrize(
+        ("phase", "where", "fields"),
+        [
+            (Phase.ADDING, {"behind": "add_member"}, {}),
+            (Phase.REJOINING, {"command": "member promote"}, LEARNER),
+            (Phase.RESTORING, {"behind": "restore_initial_cluster_state"}, {}),
+            (Phase.VERIFYING, {"behind": "verify_replacement"}, {}),
+        ],
+    )
+    async def test_instructions_lead_to_three_voters(self, product, person, phase, where, fields):
+        record = await run_until(product, Stop(**where), **fields)
         assert record.phase is phase
-        await led_forward(product, Person(product, tmp_path), record.member_id)
+        await led_forward(product, person, record.member_id)
 
+    @pytest.mark.parametrize(
+        ("behind", "outcome"), [("note_hold", None), ("close_replacement_record", Outcome.LEFT_INCOMPLETE)]
+    )
+    async def test_instructions_finish_a_replacement_left_incomplete(self, product, person, behind, outcome):
+        """The new member never started, because its node agent was dead; the agent is back when the person begins."""
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize(
-    ("behind", "outcome"),
-    [("note_hold", None), ("close_replacement_record", Outcome.LEFT_INCOMPLETE)],
-)
-async def test_instructions_finish_a_replacement_left_incomplete(
-    behind: str, outcome: Outcome | None, tmp_path: Path
-) -> None:
-    """The new member never started, because its node agent was dead; the agent is back when the person begins."""
+        async def end_the_agent(product):
+            await product.lab.set_agent("node-2", running=False)
 
-    async def end_the_agent(product: ProductHarness) -> None:
-        await product.lab.set_agent("node-2", running=False)
-
-    limits = {"rejoin": "PT4S", "hold": "PT1S"}
-    stop = Stop(behind=behind, before=("uncordon_node", end_the_agent))
-    async with stopped(stop, tmp_path, limits=limits) as product:
-        record = await record_of(product)
-        assert (record.phase, record.furthest) == (Phase.HELD, Phase.REJOINING)
-        assert record.outcome is outcome
+        stop = Stop(behind=behind, before=("uncordon_node", end_the_agent))
+        record = await run_until(product, stop, limits={"rejoin": "PT4S", "hold": "PT1S"})
+        assert (record.phase, record.furthest, record.outcome) == (Phase.HELD, Phase.REJOINING, outcome)
         await product.lab.set_agent("node-2", running=True)
-        await led_forward(product, Person(product, tmp_path), record.member_id)
+        await led_forward(product, person, record.member_id)
 
-
-@pytest.mark.tier("all")
-async def test_a_person_takes_over_from_a_worker_that_was_killed(tmp_path: Path) -> None:
-    """The worker is killed during the restart of the replaced pod."""
-    async with product_in_lab(LabOptions(), tmp_path) as product:
-        await product.destroy()
-        handle = await product.start()
-        await product.reach(handle, "restart_replaced_pod")
-        await product.worker.kill()
-        record = await record_of(product)
-        await led_forward(product, Person(product, tmp_path), record.member_id)
+    async def test_a_person_takes_over_from_a_worker_that_was_killed(self, product, person):
+        """The worker is killed during the restart of the replaced pod."""
+        async with product.with_worker():
+            await with_failed_member(product)
+            handle = await product.start()
+            await product.reach(handle, "restart_replaced_pod")
+            await product.worker.kill()
+        await led_forward(product, person, (await record_of(product)).member_id)

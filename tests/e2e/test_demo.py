@@ -15,9 +15,10 @@ import pytest
 
 from lab.binaries import default_control_plane
 from tests.support.demo_report import LAST_STEP, holds
-from tests.support.product import REAL, SIMULATED
 
+pytestmark = pytest.mark.timeout(600)
 WITHIN = 480.0
+SIMULATED = ("--kubernetes", "simulated")
 
 
 class Demo:
@@ -64,9 +65,10 @@ class Demo:
     async def kill(self) -> None:
         """Kill the demo and wait until its child processes have exited."""
         assert self._process is not None
-        self._process.kill()
-        await self._process.wait()
+        if self.is_running:
+            self._process.kill()
         async with asyncio.timeout(30):
+            await self._process.wait()
             while True:
                 if not self.processes():
                     return
@@ -75,6 +77,10 @@ class Demo:
     def processes(self) -> list[str]:
         """Return the demo's running processes, except the main process."""
         return [command for pid, command in _running(str(self.directory)) if pid != self._pid]
+
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.returncode is None
 
     @property
     def text(self) -> str:
@@ -115,7 +121,7 @@ async def demo() -> AsyncIterator[Demo]:
     with tempfile.TemporaryDirectory(prefix="demo-") as folder:
         running = Demo(Path(folder))
         yield running
-        if running.processes():
+        if running.is_running or running.processes():
             await running.kill()
 
 
@@ -140,12 +146,12 @@ def exports(demo: Demo) -> dict[str, str]:
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 async def test_the_demo_replaces_the_member_and_reports(
-    demo: Demo, tmp_path_factory: pytest.TempPathFactory, kubernetes: str
+    demo: Demo, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     file = tmp_path_factory.mktemp("report") / "report.json"
-    await demo.start("--kubernetes", kubernetes, "--json", str(file))
+    kubernetes = default_control_plane()
+    await demo.start("--json", str(file))
     assert await demo.end() == 0, demo.text
     report = json.loads(file.read_text())
     holds(report)
@@ -158,15 +164,15 @@ async def test_the_demo_replaces_the_member_and_reports(
     leaves_nothing(demo)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_the_demo_recovers_a_lost_quorum(demo: Demo) -> None:
-    await demo.start("--fault", "quorum", "--kubernetes", "simulated")
+    await demo.start("--fault", "quorum", *SIMULATED)
     assert await demo.end() == 0, demo.text
     assert ("The quorum is lost" in demo.text, "Recovered; three voters" in demo.text) == (True, True)
     leaves_nothing(demo)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_demo_lists_its_programs_and_ctrl_c_ends_them(demo: Demo) -> None:
     await demo.start()
     await demo.until("done   cordon_node")
@@ -188,7 +194,7 @@ async def test_ctrl_c_leaves_nothing_behind(demo: Demo, moment: str) -> None:
 
 @pytest.mark.tier("all")
 async def test_killing_the_demo_ends_its_processes(demo: Demo) -> None:
-    await demo.start()
+    await demo.start(*SIMULATED)
     await demo.until("done   cordon_node")
     assert len(demo.processes()) > 3
     await demo.kill()
@@ -198,7 +204,7 @@ async def test_killing_the_demo_ends_its_processes(demo: Demo) -> None:
 @pytest.mark.tier("all")
 async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
     await demo.start(
-        "--keep", "--drain", "replica", "--pdb", "keep", "--fault", "wipe", "--replica", "leader"
+        *SIMULATED, "--keep", "--drain", "replica", "--pdb", "keep", "--fault", "wipe", "--replica", "leader"
     )
     await demo.until("tail -f ")
     said = exports(demo)
@@ -212,7 +218,7 @@ async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
 
 @pytest.mark.tier("all")
 async def test_dead_worker_is_reported_with_its_last_output(demo: Demo) -> None:
-    await demo.start()
+    await demo.start(*SIMULATED)
     await demo.until("done   cordon_node")
     (worker,) = [pid for pid, command in _running(str(demo.directory)) if "worker.py" in command]
     os.kill(worker, signal.SIGKILL)

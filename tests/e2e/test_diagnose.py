@@ -6,6 +6,7 @@ import shutil
 import time
 
 import pytest
+import pytest_asyncio
 from temporalio.testing import ActivityEnvironment
 
 from activities.etcd_health import SurveyActivities
@@ -13,16 +14,17 @@ from benchmarks import audit
 from lab.binaries import etcd_assets
 from lab.fixture.names import NAMESPACE, REPLICAS, SECRET
 from lab.options import LabOptions
+from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.survey import many_etcds
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import lab_backend
 from tests.support.diagnosing import ETCDCTL, OwnEtcd, diagnose, diagnosed_when, has_problem, is_healthy
 from tests.support.lab.kubectl import KubectlError
-from tests.support.product import product_in_lab
+from tests.support.product import product_in_lab, replaced
 from tests.support.way_out import carries_out, paste
 
-pytestmark = pytest.mark.needs("namespaces")
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 QUESTIONS = {"endpoint status", "endpoint hashkv", "member list", "alarm list"}
 QUOTA = 4 * 2**20
 
@@ -93,13 +95,13 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
 @pytest.mark.needs("kubectl")
 @carries_out("survey.next_step.next_step")
 async def test_the_next_command_replaces_the_member(tmp_path):
-    async with product_in_lab(LabOptions(), tmp_path) as product:
+    async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as product:
         kubeconfig = product.lab.kubeconfig
         await product.destroy(REPLICAS[1], "corrupt-wal")
         etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "possible")
-        (command,) = etcd["next"]["commands"]
-        code, *said = await product.run_cli(*shlex.split(command)[1:], "--watch")
-        assert code == 0, said
+        await paste(etcd["next"]["commands"], kubeconfig, tmp_path, TEMPORAL_ADDRESS=product.temporal.address)
+        run = product.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult)
+        replaced(await product.result(run), await product.judgement())
         await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
 
@@ -121,13 +123,7 @@ async def fill_with_live_data(own):
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
     "release",
-    [
-        "",
-        *(
-            pytest.param(each, marks=[pytest.mark.tier("all"), pytest.mark.needs(f"etcd-{each}")])
-            for each in ("3.5", "3.6")
-        ),
-    ],
+    ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
 @carries_out("diagnosis.alarms.way_to_free_space")
 async def test_a_full_database(tmp_path, release):
@@ -161,11 +157,18 @@ async def test_a_full_database(tmp_path, release):
         assert await own.restarts() == before
 
 
+@pytest_asyncio.fixture(scope="class", loop_scope="class")
+async def backend():
+    async with lab_backend(LabOptions()) as started:
+        yield started
+
+
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.alarms.way_to_end_corrupt_alarm")
-async def test_alarms_that_no_member_explains(tmp_path):
-    async with lab_backend(LabOptions()) as backend:
+@pytest.mark.asyncio(loop_scope="class")
+class TestOnOneLab:
+    @carries_out("diagnosis.alarms.way_to_end_corrupt_alarm")
+    async def test_alarms_that_no_member_explains(self, backend, tmp_path):
         kubeconfig = backend.lab.kubeconfig
         for alarm, problem in (("NOSPACE", "database_full"), ("CORRUPT", "corrupt_alarm")):
             raised = {"action": "ACTIVATE", "alarm": alarm, "memberID": "7"}
@@ -176,13 +179,9 @@ async def test_alarms_that_no_member_explains(tmp_path):
             await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
             await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
-
-@pytest.mark.tier("all")
-@pytest.mark.needs("kubectl")
-@carries_out("diagnosis.expiry._way_to_renew")
-async def test_expired_certificates(tmp_path):
-    """The lab's own nodes update a Secret's files only for a new pod, so the pods are deleted where a kubelet would."""
-    async with lab_backend(LabOptions()) as backend:
+    @carries_out("diagnosis.expiry._way_to_renew")
+    async def test_expired_certificates(self, backend, tmp_path):
+        """Simulated nodes update the files of a Secret only for a new pod, so the test deletes the pods."""
         own = OwnEtcd(backend, "expired", tmp_path)
         await own.create()
         await own.when(is_healthy)
@@ -206,12 +205,8 @@ async def test_expired_certificates(tmp_path):
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-
-@pytest.mark.tier("all")
-@pytest.mark.needs("kubectl")
-@carries_out("diagnosis.never_formed._with_restart")
-async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(tmp_path):
-    async with lab_backend(LabOptions()) as backend:
+    @carries_out("diagnosis.never_formed._with_restart")
+    async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(self, backend, tmp_path):
         own = OwnEtcd(backend, "ordered", tmp_path)
         own.set_flag("initial-cluster-state", "existing")
         own.stateful_set["spec"]["podManagementPolicy"] = "OrderedReady"
@@ -223,12 +218,8 @@ async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(tmp_path):
         await own.carry_out(etcd)
         await own.when(is_healthy)
 
-
-@pytest.mark.tier("all")
-@pytest.mark.needs("kubectl")
-@carries_out("diagnosis.never_formed.way_to_form")
-async def test_a_cluster_that_never_formed_for_its_service(tmp_path):
-    async with lab_backend(LabOptions()) as backend:
+    @carries_out("diagnosis.never_formed.way_to_form")
+    async def test_a_cluster_that_never_formed_for_its_service(self, backend, tmp_path):
         own = OwnEtcd(backend, "new", tmp_path)
         own.service["spec"]["publishNotReadyAddresses"] = False
         own.container["readinessProbe"]["httpGet"]["path"] = "/health"

@@ -13,9 +13,9 @@ from replace_etcd.errors import NotStarted
 from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import deny
 from tests.support.other_objects import refused, said_of
-from tests.support.product import NAMESPACE, REAL, product_in_lab
+from tests.support.product import NAMESPACE, product_in_lab
 
-pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FILES = "/etcd.local.config/certificates"
 OF_CLIENTS = {"trusted-ca-file": "ca.pem", "cert-file": "server.pem", "key-file": "server-key.pem"}
 FOR_PEOPLE = {
@@ -71,7 +71,9 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
     """The certificate names the pods only, its file has another name, and each option is a variable as well."""
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
-    async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)) as product:
+    async with product_in_lab(
+        LabOptions(kubernetes="simulated"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)
+    ) as product:
         async with KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin:
             await roll_out(admin)
         await product.lab.destroy("kube-etcd-1", "corrupt-wal")
@@ -82,9 +84,9 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
     assert result.snapshot is not None
 
 
-@pytest.mark.parametrize("kubernetes", [REAL])
-async def test_exec_denied_by_a_policy_is_not_reported_as_lost_quorum(kubernetes):
-    async with activities_in_lab(LabOptions(kubernetes=kubernetes)) as harness:
+@pytest.mark.needs("kubernetes")
+async def test_exec_denied_by_a_policy_is_not_reported_as_lost_quorum():
+    async with activities_in_lab(LabOptions()) as harness:
         await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
         await deny(harness.kube, "no-shells", "CONNECT", "pods/exec", message="no shells in production")
         await until_refused(harness)

@@ -33,7 +33,7 @@ from tests.support.product import WITHIN, nothing_lost, product_behind_proxy, pr
 from tests.support.records import record
 from tests.support.scripted_etcd import NAMES
 
-pytestmark = pytest.mark.tier("all")
+pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(600)]
 RELEASES = pytest.mark.parametrize(
     "binaries", [distributed_etcd_folder(), *etcd_assets()], ids=lambda folder: folder.name
 )
@@ -142,7 +142,8 @@ async def test_refused_promotion_ends_the_wait_although_a_writer_raises_the_lear
 async def test_run_holds_while_the_promotion_is_refused_and_ends_after_a_retry(tmp_path):
     """Authentication is enabled just before the promotion, and the user of the pods may only read and write."""
     promotion, retry = Held(), {"choice": "retry", "by": "ann"}
-    async with product_behind_proxy(tmp_path, LabOptions(etcd=newest_of("3.7"))) as product:
+    options = LabOptions(kubernetes="simulated", etcd=newest_of("3.7"))
+    async with product_behind_proxy(tmp_path, options) as product:
 
         async def do(words):
             answer = await product.etcdctl("kube-etcd-0", *words.split())
@@ -208,7 +209,7 @@ async def test_status_that_needs_a_password_is_read_from_a_client_pod(series, tm
 @pytest.mark.needs("etcd-for-root", "namespaces")
 async def test_member_is_replaced_in_a_release_that_gives_only_root_its_status(tmp_path):
     """Kamaji's pods have no certificate of root."""
-    options = LabOptions(shape="kamaji", etcd=etcd_for_root()[-1])
+    options = LabOptions(kubernetes="simulated", shape="kamaji", etcd=etcd_for_root()[-1])
     async with (
         product_in_lab(options, tmp_path) as product,
         KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,

@@ -1,7 +1,6 @@
 """Half-finished membership changes, made by hand on real etcd: what the plan reports, and what a run does."""
 
 import asyncio
-import shlex
 from contextlib import asynccontextmanager, suppress
 
 import pytest
@@ -19,10 +18,10 @@ from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import pod_on, refused, said_of
-from tests.support.product import NAMESPACE, REAL, as_before, product_in_lab, replaced
+from tests.support.product import NAMESPACE, as_before, product_in_lab, replaced
 from tests.support.way_out import carries_out, carry_out, commands_in
 
-pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FAILED = "kube-etcd-1"
 PEER_URL = f"https://{FAILED}.kube-etcd:2380"
 WITHIN = 120
@@ -51,15 +50,6 @@ async def remove(cluster, url=PEER_URL):
     await typed(cluster, "member", "remove", (await members(cluster))[url].id)
 
 
-async def as_written(harness, way_out):
-    """Run the command of a remedy unchanged."""
-    _, _, command = way_out.partition(" -- ")
-    answer = await harness.cluster.execute(
-        NAMESPACE, "kube-etcd-0", "kube-etcd", shlex.split(command.split(";")[0]), seconds=20
-    )
-    assert answer.exit_code == 0, answer
-
-
 @asynccontextmanager
 async def arguments(harness, change):
     """Other arguments in the template until the block ends; under `OnDelete` no pod is restarted for them."""
@@ -78,17 +68,19 @@ def way_out(plan, name):
     return next(check.way_out for check in plan.checks if check.name == name)
 
 
-async def test_plan_names_each_half_finished_change_and_its_remedy():
+@pytest.mark.needs("kubectl")
+@carries_out("preflight.members.membership.refuse_members_without_pod")
+async def test_plan_names_each_half_finished_change_and_its_remedy(tmp_path):
     async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
-        await a_member_without_a_pod(harness)
-        await a_member_without_a_pod(harness, "--learner", fault="corrupt-wal")
+        await a_member_without_a_pod(harness, tmp_path)
+        await a_member_without_a_pod(harness, tmp_path, "--learner", fault="corrupt-wal")
         await another_initial_cluster(harness)
         await remove(harness.cluster)
         await no_peer_url_in_the_template(harness)
         await added_and_never_started(harness)
 
 
-async def a_member_without_a_pod(harness, *kind, fault=""):
+async def a_member_without_a_pod(harness, home, *kind, fault=""):
     """Somebody prepared a fourth replica, and never scaled up; or an earlier attempt has left a learner."""
     url = "https://kube-etcd-3.kube-etcd:2380"
     await typed(harness.cluster, "member", "add", "kube-etcd-3", f"--peer-urls={url}", *kind)
@@ -100,7 +92,7 @@ async def a_member_without_a_pod(harness, *kind, fault=""):
     evidence = said_of(plan, "every member has a pod")[1]
     assert f"{'learner' if kind else 'member'} {added.id} (never started, {url})" in evidence
     assert FAILED not in evidence
-    await as_written(harness, way_out(plan, "every member has a pod"))
+    await carry_out(plan, "every member has a pod", harness.lab.kubeconfig, home)
     assert url not in await members(harness.cluster)
 
 
@@ -141,28 +133,27 @@ async def added_and_never_started(harness):
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("kind", [(), ("--learner",)])
-async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path, kind):
+async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path):
     """The vendor's runbook adds the member before the directory is emptied, and a person may stop there."""
-    async with product_in_lab(LabOptions(), tmp_path) as product:
-        await product.destroy(FAILED)
-        await remove(product.cluster)
-        await typed(product.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", *kind)
-        added = (await members(product.cluster))[PEER_URL]
-        result = await product.result(await product.start())
-        assert result.outcome == "replaced", result.reason
-        assert result.new_member_id == added.id
-        assert "remove_member" not in [step.name for step in result.steps]
-        report = await product.judgement()
-    replaced(result, report)
+    async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as product:
+        for kind in ((), ("--learner",)):
+            await product.destroy(FAILED)
+            await remove(product.cluster)
+            await typed(product.cluster, "member", "add", FAILED, f"--peer-urls={PEER_URL}", *kind)
+            added = (await members(product.cluster))[PEER_URL]
+            result = await product.result(await product.start())
+            assert (result.outcome, result.new_member_id) == ("replaced", added.id), (kind, result.reason)
+            assert "remove_member" not in [step.name for step in result.steps]
+            replaced(result, await product.judgement())
 
 
-@pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
 @carries_out("preflight.members.failed_member._one_at_a_time")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
     """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
-    async with product_in_lab(LabOptions(members=5, shapes=("on-delete",)), tmp_path) as product:
+    async with product_in_lab(
+        LabOptions(kubernetes="simulated", members=5, shapes=("on-delete",)), tmp_path
+    ) as product:
         for failed in ("kube-etcd-1", "kube-etcd-3"):
             await product.destroy(failed)
         refusal = await product.result(await product.start(failed_replica="kube-etcd-1"))
@@ -183,12 +174,11 @@ async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@pytest.mark.parametrize("kubernetes", [REAL])
-async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path, kubernetes):
+async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
     """The new member must not be removed, and has not recovered; if somebody removes it, the next run adds it again."""
     message = "no new pods tonight"
     async with (
-        product_in_lab(LabOptions(kubernetes=kubernetes), tmp_path) as product,
+        product_in_lab(LabOptions(), tmp_path) as product,
         KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
         await product.destroy(FAILED)

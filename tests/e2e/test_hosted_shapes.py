@@ -1,10 +1,11 @@
-"""A member of each hosted control plane's etcd is replaced by the command and the settings that any user has."""
+"""A member of each hosted control plane's etcd is replaced by the command and the settings that any user has.
+
+Before that, `discover`, `survey`, `doctor` and `plan` agree about the failed member, and name no other product.
+"""
 
 import asyncio
 import base64
-import os
-import sys
-from pathlib import Path
+import re
 from typing import Any
 
 import pytest
@@ -13,15 +14,30 @@ from lab.fixture import facts_of
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.models.result import ReplacementResult
-from tests.support.product import NAMESPACE, REAL, ProductHarness, nothing_lost, product_in_lab
+from replace_etcd.temporal.replacements import has_worker
+from tests.support.product import NAMESPACE, ProductHarness, nothing_lost, product_in_lab
 from tests.support.waiting import until
 
-IN_CI = {
-    ("kcp", "real"),
-    ("bitnami", "simulated"),
-}
-MEMBERS = {("kamaji", "simulated"): 5, ("karmada", "real"): 7}
-"""Where there are not three."""
+pytestmark = pytest.mark.timeout(600)
+# CI has one shape for each of the two ways in which a member is added.
+LABS = [
+    pytest.param(options, id=options["shape"], marks=pytest.mark.tier(tier))
+    for tier, options in (
+        ("ci", {"shape": "kcp"}),
+        ("ci", {"shape": "bitnami", "kubernetes": "simulated"}),
+        ("all", {"shape": "vcluster", "kubernetes": "simulated"}),
+        ("all", {"shape": "kamaji", "kubernetes": "simulated", "members": 5}),
+        ("all", {"shape": "karmada", "kubernetes": "simulated", "members": 7}),
+        ("all", {"shape": "k0smotron", "kubernetes": "simulated"}),
+        ("all", {"shape": "kubermatic"}),
+    )
+]
+COMMANDS = ("discover", "survey", "doctor", "plan --verbose")
+# The record has one name for every product, because the janitor and the worker's role find it by that name.
+FOREIGN = re.compile(
+    r".*(?:gke|kube-etcd(?!-replacement)|on-?prem|kubeception|vendor|etcd\.local\.config|\{'|\['|all 1 ).*",
+    re.I,
+)
 RESOURCES = (
     "statefulsets",
     "services",
@@ -32,54 +48,45 @@ RESOURCES = (
 )
 
 
-def parameters() -> list[Any]:
-    """Every shape on both control planes; CI runs one shape for each of the two ways in which a member is added."""
-    return [
-        pytest.param(
-            shape,
-            kubernetes,
-            id=f"{shape}-{kubernetes}",
-            marks=[
-                pytest.mark.tier("ci" if (shape, kubernetes) in IN_CI else "all"),
-                *(REAL.marks if kubernetes == "real" else []),
-            ],
-        )
-        for shape in ("vcluster", "kamaji", "kcp", "karmada", "bitnami", "k0smotron", "kubermatic")
-        for kubernetes in ("simulated", "real")
-    ]
-
-
-@pytest.mark.parametrize(("shape", "kubernetes"), parameters())
-async def test_a_member_is_replaced(tmp_path: Path, shape: str, kubernetes: str) -> None:
+@pytest.mark.parametrize("lab", LABS)
+async def test_a_member_is_replaced(tmp_path_factory: pytest.TempPathFactory, lab: dict[str, Any]) -> None:
     """No write is lost, no survivor restarted, and no field differs afterwards."""
-    members = MEMBERS.get((shape, kubernetes), 3)
-    options = LabOptions.model_validate({"shape": shape, "kubernetes": kubernetes, "members": members})
-    _, failed, *_ = facts_of(options).replicas(members)
-    async with (
-        product_in_lab(options, tmp_path) as product,
-        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
-    ):
-        before = await fields(admin)
+    options, directory = LabOptions.model_validate(lab), tmp_path_factory.mktemp("hosted")
+    facts, is_bitnami = facts_of(options), options.shape == "bitnami"
+    async with product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory)) as product:
+        before = await fields(product.kube)
         # The image of bitnami/etcd itself replaces a member whose etcd ends with an error.
-        await product.destroy(failed, "hang" if shape == "bitnami" else "corrupt-wal")
-        said = await start(product)
+        await product.destroy(facts.replicas(options.members)[1], "hang" if is_bitnami else "corrupt-wal")
+        await assert_commands_agree(product)
+        code, *said = await product.run_cli(
+            "start", "--user-cluster", NAMESPACE, "--reason", "a member failed"
+        )
+        assert code == 0, said
         handle = product.client.get_workflow_handle(
             f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult
         )
         result = await product.result(handle)
         report = await product.judgement()
-        assert (result.outcome, result.left) == ("replaced", []), f"{result.reason} {said}"
-        await until(lambda: client_pod_is_gone(admin))
-        assert await fields(admin) == before
-        if shape == "bitnami":
-            told = "".join(str(event) for event in (await handle.fetch_history()).events)
-            assert root_password(before) not in told + (tmp_path / "worker.log").read_text()
+        assert (result.outcome, result.left) == ("replaced", []), result.reason
+        await until(lambda: client_pod_is_gone(product.kube))
+        assert await fields(product.kube) == before
+        if is_bitnami:
+            history = "".join(str(event) for event in (await handle.fetch_history()).events)
+            assert root_password(before) not in history + product.worker.log.read_text()
     nothing_lost(report)
     assert report.judgement.unread_members == []
     voters = {each.id for each in report.members if each.started and each.healthy and not each.learner}
-    assert len(voters) == len(report.members) == members
+    assert len(voters) == len(report.members) == options.members
     assert result.old_member_id not in voters
     assert result.new_member_id in voters
+
+    assert FOREIGN.findall(result.model_dump_json(indent=1)) == []
+    steps = "\n".join(result.plan.actions)
+    assert re.search(r"take a snapshot.*\nremove member", steps)
+    assert set(re.findall(r"StatefulSet (\S+):", steps)) <= {f"{NAMESPACE}/{facts.stateful_set}"}
+    budgets = {name.partition("/")[2] for name in before if name.startswith("poddisruptionbudgets/")}
+    named = re.findall(rf"PodDisruptionBudget (?:{NAMESPACE}/)?(?!with)([\w-]+)", steps)
+    assert set(named) == budgets - {"kube-apiserver-pdb"}
 
 
 def root_password(found: dict[str, Any]) -> str:
@@ -87,17 +94,16 @@ def root_password(found: dict[str, Any]) -> str:
     return base64.b64decode(found["secrets/etcd"]["data"]["etcd-root-password"]).decode()
 
 
-async def start(product: ProductHarness) -> str:
-    """Run `replace-etcd start` with the user cluster alone."""
-    words = ("start", "--user-cluster", NAMESPACE, "--reason", "a member is destroyed")
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "replace_etcd.cli", *words),
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-        env={**os.environ, "TEMPORAL_ADDRESS": product.client.service_client.config.target_host},
+async def assert_commands_agree(product: ProductHarness) -> None:
+    await until(lambda: has_worker(product.client, "replace-etcd"))
+    answers = await asyncio.gather(
+        *(product.run_cli(*each.split(), "--user-cluster", NAMESPACE, COLUMNS="1000") for each in COMMANDS)
     )
-    output, _ = await process.communicate()
-    return output.decode()
+    found = {name: (code, out + errors) for name, (code, out, errors) in zip(COMMANDS, answers, strict=True)}
+    assert [line for _, text in found.values() for line in FOREIGN.findall(text)] == []
+    assert [code for code, _ in found.values()] == [0] * 4, found
+    assert "  yes" in found["discover"][1]
+    assert "  possible" in found["survey"][1]
 
 
 async def client_pod_is_gone(admin: KubeClient) -> bool:

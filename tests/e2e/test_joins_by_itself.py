@@ -1,5 +1,6 @@
 """An image that replaces its own member may stop half-way, and so may a replacement that leaves the rest to it."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -13,15 +14,18 @@ from replace_etcd.cluster import POD
 from replace_etcd.etcd.etcdctl import LOG_IN
 from replace_etcd.models.result import Outcome
 from tests.support.lab.remote_exec import execute
-from tests.support.product import NAMESPACE, as_before, nothing_lost, product_in_lab, replaced
+from tests.support.product import NAMESPACE, WITHIN, as_before, nothing_lost, product_in_lab, replaced
+from tests.support.shared_lab import until_begun
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("shape", ["bitnami", "k0smotron"])
 async def test_member_that_the_image_added_but_never_started_is_replaced(tmp_path: Path, shape: str) -> None:
     """The pod hangs after that; the added member is never started, and the image adds another one in the end."""
-    options = LabOptions.model_validate({"shape": shape})
+    options = LabOptions.model_validate({"shape": shape, "kubernetes": "simulated"})
     first, failed, _ = fixture.facts_of(options).replicas(options.members)
     async with (
         product_in_lab(options, tmp_path) as product,
@@ -48,7 +52,7 @@ async def test_member_that_the_image_added_but_never_started_is_replaced(tmp_pat
     assert len([member for member in report.members if member.healthy]) == options.members
 
 
-KUBERMATIC = LabOptions(shape="kubermatic")
+KUBERMATIC = LabOptions(kubernetes="simulated", shape="kubermatic")
 """Its controller resets StatefulSet and PodDisruptionBudget, so nothing protects the survivors but what it wants."""
 
 
@@ -68,7 +72,7 @@ async def test_second_worker_continues_after_the_first_dies_past_the_removal(tmp
         uid = failed["metadata"]["uid"]
         assert not (await product.cluster.evict(NAMESPACE, "etcd-1", uid=uid, dry_run=True)).admitted
         handle = await product.start(require_snapshot=True)
-        await product.reach(handle, "clean_data_directory")
+        await until_begun(product, handle, "clean_data_directory")
         await product.worker.kill()
         await product.worker.start()
         result = await product.result(handle)
@@ -83,10 +87,10 @@ async def test_a_stop_before_the_removal_leaves_the_member_that_failed(tmp_path:
         before = await product.cluster.get(POD, "etcd-1", NAMESPACE)
         await product.destroy("etcd-1")
         handle = await product.start()
-        await product.reach(handle, "protect_survivors")
+        await until_begun(product, handle, "protect_survivors")
         await handle.cancel()
         with pytest.raises(WorkflowFailureError):
-            await handle.result()
+            await asyncio.wait_for(handle.result(), WITHIN)
         progress = await product.progress(handle)
         pod = await product.cluster.get(POD, "etcd-1", NAMESPACE)
         report = await product.judgement()

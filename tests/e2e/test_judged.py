@@ -10,12 +10,12 @@ from lab.runner import running_lab
 from tests.support.judged import judged
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
 @pytest.mark.tier("ci")
 async def test_judge_detects_an_unreplaced_member_and_a_killed_survivor() -> None:
-    async with running_lab(LabOptions()) as lab:
+    async with running_lab(LabOptions(kubernetes="simulated")) as lab:
         with pytest.raises(AssertionError) as found:
             await _harmed(lab)
     assert "survivor kube-etcd-0 was restarted 1 times" in str(found.value)

@@ -7,6 +7,7 @@ import pytest
 from replace_etcd.cluster import POD
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
+from tests.support.backends.lab import newer_etcd
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.holds import asked
 from tests.support.lab.kubectl import Kubectl, KubectlError
@@ -14,6 +15,7 @@ from tests.support.product import FAILED, NAMESPACE, SETTINGS, WITHIN, product_b
 from tests.support.stale_attempts import arrived
 from tests.support.way_out import commands_in
 
+pytestmark = pytest.mark.timeout(600)
 DAMAGE = r"""
 for at in $(grep -abo as-written "$1" | cut -d: -f1); do printf XX | dd of="$1" bs=1 seek="$at" conv=notrunc; done
 """
@@ -41,7 +43,7 @@ async def is_accepted(kubectl, removal):
 @pytest.mark.tier("all")
 @pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")
 async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):
-    async with product_behind_proxy(tmp_path) as product:
+    async with product_behind_proxy(tmp_path, newer_etcd(kubernetes="simulated")) as product:
         assert (await product.etcdctl(FAILED, "put", "damaged", "as-written")).exit_code == 0
         last_change = Held()
         product.set_proxy_rules(

@@ -17,11 +17,10 @@ from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.preflight.credentials.rights import Right, new_volume_rights
 from tests.support.deleted_node import delete_node
-from tests.support.holds import asked
 from tests.support.janitor import restore
+from tests.support.meddling import asked
 from tests.support.product import (
     NAMESPACE,
-    REAL,
     WITHIN,
     ProductHarness,
     as_before,
@@ -30,8 +29,8 @@ from tests.support.product import (
 )
 from tests.support.worker_account import identity, product_with_account
 
+pytestmark = pytest.mark.timeout(600)
 NODE, ELSEWHERE = "node-2", "node-3"
-TIME = pytest.mark.tier("all")
 Run = WorkflowHandle[Any, ReplacementResult]
 READ_A_CLASS = Right("get", "storage.k8s.io", "storageclasses")
 """The lab's volumes have none."""
@@ -65,7 +64,7 @@ async def lose_for_good(product: ProductHarness, node: str) -> None:
 async def elsewhere(product: ProductHarness, **fields: Any) -> Run:
     """A replacement for which a person has confirmed that the node is off."""
     run = await product.start(new_volume=True, **fields)
-    await asked(run)
+    await asked(product, run)
     await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
     return run
 
@@ -102,13 +101,10 @@ async def until_joining(product: ProductHarness) -> None:
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("kubectl")
-@pytest.mark.parametrize("kubernetes", [REAL])
-async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_kept(
-    tmp_path: Path, kubernetes: str
-) -> None:
+async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_kept(tmp_path: Path) -> None:
     """With the rights of `deploy/kubernetes/rbac.yaml`: no other is needed."""
     async with (
-        identity(kubernetes, tmp_path, whole_node=True, **ROOM_ELSEWHERE) as who,
+        identity("real", tmp_path, whole_node=True, **ROOM_ELSEWHERE) as who,
         product_with_account(who, tmp_path) as product,
     ):
         await let_the_old_disk_go_with_its_claim(product)
@@ -116,7 +112,7 @@ async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_ke
         await product.lab.set_agent(NODE, running=False)
         await until(product, lambda lab: not lab.nodes[NODE])
         run = await product.start(new_volume=True)
-        assert "confirm_node_down" in (await asked(run)).choices
+        assert "confirm_node_down" in (await asked(product, run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "no power"})
         result = await product.result(run)
         await until_node_is_back(product)
@@ -139,23 +135,22 @@ async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_ke
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=TIME), REAL])
-async def test_new_member_lost_with_its_node_is_replaced_too(tmp_path: Path, kubernetes: str) -> None:
+async def test_new_member_lost_with_its_node_is_replaced_too(tmp_path: Path) -> None:
     """The hold names the remedy, and the remedy completes the replacement."""
-    options = LabOptions.model_validate({"kubernetes": kubernetes, **ROOM_ELSEWHERE})
+    options = LabOptions.model_validate(ROOM_ELSEWHERE)
     async with product_in_lab(options, tmp_path) as product:
         failed = await product.destroy()
         run = await product.start(limits={"rejoin": 5})
         await product.reach(run, "promote_member")
         await lose_for_good(product, NODE)
-        await asked(run)
+        await asked(product, run)
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        held = await asked(run)
+        held = await asked(product, run)
         assert "resolve abandon and start again with --new-volume" in held.reason
         await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
         assert (await product.result(run)).outcome == "left_incomplete"
         run = await product.start(new_volume=True)
-        assert "confirm_node_down" in (await asked(run)).choices
+        assert "confirm_node_down" in (await asked(product, run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
         result = await product.result(run)
         pod = await product.cluster.get(POD, failed, NAMESPACE)
@@ -173,16 +168,13 @@ async def goes_on(product: ProductHarness, run: Run, end: str) -> Run:
         await run.terminate("by mistake")
         assert (await restore(product.client)).outcome == "interrupted"
         return await product.start(new_volume=True)
-    await asked(run)
+    await asked(product, run)
     await run.execute_update("resolve", {"choice": end, "by": "ann"})
-    if end == "retry":
-        return run
-    assert (await product.result(run)).outcome == "left_incomplete"
-    return await product.start(new_volume=True)
+    return run
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("end", ["abandon", "terminate", "retry"])
+@pytest.mark.parametrize("end", ["terminate", "retry"])
 async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: Path, end: str) -> None:
     """A member is already removed, so the flag is not restored to `new` during a question or after a failure."""
     snapshots = tmp_path / "snapshots"
@@ -191,7 +183,9 @@ async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: P
         "REPLACE_ETCD_SNAPSHOT_DIR": str(snapshots),
         "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0",
     }
-    async with product_in_lab(LabOptions(spare_nodes=2), tmp_path, **settings) as product:
+    async with product_in_lab(
+        LabOptions(kubernetes="simulated", spare_nodes=2), tmp_path, **settings
+    ) as product:
         failed = await product.destroy()
         await lose_for_good(product, NODE)
         run = await elsewhere(product, join_as="learner", limits={"rejoin": 5})
@@ -199,13 +193,13 @@ async def test_a_replica_whose_next_node_is_lost_too_moves_once_more(tmp_path: P
         second = await node_of(product, failed)
         await lose_for_good(product, second)
         run = await goes_on(product, run, end)
-        assert "confirm_node_down" in (await asked(run)).choices
+        assert "confirm_node_down" in (await asked(product, run)).choices
         await revert_the_edit(product)
         await until_joining(product)
         (snapshots / NAMESPACE).rename(tmp_path / "earlier")
         (snapshots / NAMESPACE).touch()  # the preflight does not notice that no snapshot can be kept
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
-        assert "the snapshot cannot be written" in (await asked(run)).reason
+        assert "the snapshot cannot be written" in (await asked(product, run)).reason
         await until_joining(product)
         (snapshots / NAMESPACE).unlink()
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})

@@ -16,6 +16,7 @@ from tests.support.product import NAMESPACE, WITHIN, nothing_lost, product_in_la
 from tests.support.waiting import until
 from tests.support.way_out import commands_in
 
+pytestmark = pytest.mark.timeout(600)
 STRATEGIC = "application/strategic-merge-patch+json"
 
 
@@ -28,7 +29,7 @@ async def test_probe_that_restarts_the_new_member_is_reported_during_the_wait(tm
     Not with etcd 3.5.1, which can lose a write if it is killed while it catches up.
     """
     probe = {"httpGet": {"path": "/health", "port": 2399}, "periodSeconds": 1, "failureThreshold": 1}
-    async with product_in_lab(newer_etcd(shapes=("on-delete",)), tmp_path) as product:
+    async with product_in_lab(newer_etcd(kubernetes="simulated", shapes=("on-delete",)), tmp_path) as product:
         async with KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin:
             container = {"name": "kube-etcd", "startupProbe": probe}
             body = {"spec": {"template": {"spec": {"containers": [container]}}}}
@@ -60,7 +61,7 @@ async def test_a_member_that_is_ready_only_in_sync_is_found_by_the_others(tmp_pa
     """The Service hides the member until it is in sync, but the leader sends the snapshot to its DNS name."""
     probe = {"httpGet": {"path": "/health", "port": 2381}, "periodSeconds": 1}
     async with (
-        product_in_lab(LabOptions(shapes=("on-delete",)), tmp_path) as product,
+        product_in_lab(LabOptions(kubernetes="simulated", shapes=("on-delete",)), tmp_path) as product,
         KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
         container = {"name": "kube-etcd", "readinessProbe": probe}

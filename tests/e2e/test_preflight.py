@@ -10,6 +10,8 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.product import NAMESPACE, ProductHarness, product_in_lab
 
+pytestmark = pytest.mark.timeout(600)
+
 
 async def versions(product: ProductHarness) -> dict[str, str]:
     """The state of everything that a replacement could change, by resourceVersion or spec."""

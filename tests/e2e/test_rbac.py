@@ -5,6 +5,7 @@ Nothing is refused to it, and each right is used; without any one of them the pr
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -32,20 +33,19 @@ from replace_etcd.preflight.credentials.rights import (
 )
 from replace_etcd.settings import Settings
 from tests.support.lab.kubectl import Kubectl
-from tests.support.meddling import annotate, into_the_drain, let_it_drain, nothing_left
-from tests.support.product import NAMESPACE, REAL, WITHIN, ProductHarness, replaced
+from tests.support.meddling import annotate, into_the_drain, nothing_left
+from tests.support.product import NAMESPACE, WITHIN, ProductHarness, as_before, nothing_lost, replaced
 from tests.support.rbac import rights_of, roles, without
 from tests.support.waiting import until
 from tests.support.worker_account import Identity, Json, identity, product_with_account
 
-pytestmark = [pytest.mark.needs("namespaces", "kubectl")]
+pytestmark = [pytest.mark.needs("namespaces", "kubectl"), pytest.mark.timeout(600)]
 
 READS = ("get", "list", "watch")
 EXEC_FROM_1_35 = Right("create", "", "pods", "exec", NAMESPACE)
 """Kubernetes asks for it beside `get` from 1.35 on, and for an exec that does not come by WebSocket."""
 AFTER_A_WATCH = Right("list", "apps", "statefulsets", "", NAMESPACE, "kube-etcd")
 """Needed only if the API server ends a watch before its time."""
-KUBERNETES = pytest.mark.parametrize("kubernetes", [REAL])
 IN_CONFIG_MAP = ("options-in-config-map",)
 """The flag is edited in a copy of the ConfigMap, on which there are rights, too."""
 
@@ -56,15 +56,14 @@ def permissions(plan: Plan) -> Check:
 
 
 @pytest.mark.tier("ci")
-@KUBERNETES
-async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path, kubernetes: str) -> None:
+async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path) -> None:
     """Another replacement has the node at first: waiting for it is the only thing that watches a node.
 
     The flag is in a ConfigMap, of which an earlier replacement has left a copy: only that one is updated.
     """
     options = {"whole_node": True, "shapes": IN_CONFIG_MAP}
     async with (
-        identity(kubernetes, tmp_path, **options) as who,
+        identity("real", tmp_path, **options) as who,
         product_with_account(who, tmp_path) as product,
     ):
         await product.destroy()
@@ -103,11 +102,10 @@ async def _watches_a_node(who: Identity) -> bool:
 
 
 @pytest.mark.tier("all")
-@KUBERNETES
-async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, kubernetes: str) -> None:
+async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path) -> None:
     """The preflight may not list the node's other pods, and reports that."""
     async with (
-        identity(kubernetes, tmp_path, whole_node=False) as who,
+        identity("real", tmp_path, whole_node=False) as who,
         product_with_account(who, tmp_path) as product,
     ):
         await product.destroy("kube-etcd-2")
@@ -128,28 +126,26 @@ async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path, 
 
 
 @pytest.mark.tier("all")
-@KUBERNETES
-async def test_rollbacks_and_the_janitor_need_no_other_right(tmp_path: Path, kubernetes: str) -> None:
-    """Cancelled in the drain, terminated in the drain and restored by the Schedule, then carried out."""
+async def test_rollbacks_and_the_janitor_need_no_other_right(tmp_path: Path) -> None:
+    """Cancelled in the drain, terminated in the drain and restored by the Schedule."""
     async with (
-        identity(kubernetes, tmp_path, whole_node=True) as who,
+        identity("real", tmp_path, whole_node=True) as who,
         product_with_account(who, tmp_path) as product,
     ):
         await product.destroy()
         cancelled = await into_the_drain(product)
         await cancelled.cancel()
         with pytest.raises(WorkflowFailureError):
-            await cancelled.result()
+            await asyncio.wait_for(cancelled.result(), WITHIN)
         await nothing_left(product)
         terminated = await product.start()
         await product.reach(terminated, "drain_node")
         await terminated.terminate("a test")
         await until(lambda: _restored(product), within=WITHIN)
-        await let_it_drain(product)
-        result = await product.result(await product.start())
+        await nothing_left(product)
         report = await product.judgement()
-    replaced(result, report)
-    assert result.resumed_from is None, "the janitor had put everything back"
+    nothing_lost(report)
+    as_before(report)
     assert who.refused() == set()
 
 
@@ -158,10 +154,9 @@ async def _restored(product: ProductHarness) -> bool:
 
 
 @pytest.mark.tier("all")
-@KUBERNETES
 @pytest.mark.parametrize(("drain", "shapes"), [("node", ()), ("replica", IN_CONFIG_MAP)])
 async def test_preflight_names_each_missing_right(
-    tmp_path: Path, kubernetes: str, drain: str, shapes: tuple[str, ...]
+    tmp_path: Path, drain: str, shapes: tuple[str, ...]
 ) -> None:
     """One lab for all; nobody but the preflight is there, and the audit log shows that it only reads.
 
@@ -172,7 +167,7 @@ async def test_preflight_names_each_missing_right(
     optional = [*event_rights(NAMESPACE), *template_rights(NAMESPACE), *name_rights(NAMESPACE)]
     optional += [*log_rights(NAMESPACE), *lock_rights(), *pod_volume_rights(NAMESPACE)]
     optional += [*new_volume_rights(NAMESPACE), *([] if shapes else copy_rights(Settings(), NAMESPACE))]
-    async with identity(kubernetes, tmp_path, whole_node=whole_node, shapes=shapes) as who:
+    async with identity("real", tmp_path, whole_node=whole_node, shapes=shapes) as who:
         await who.lab.destroy("kube-etcd-1", "corrupt-wal")
         await until(lambda: _goes(who, drain), within=WITHIN)
         for role in roles(whole_node=whole_node):

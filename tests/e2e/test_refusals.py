@@ -16,7 +16,7 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.activity_harness import ActivityHarness, activities_in_lab
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
-from tests.support.product import NAMESPACE, REAL, SIMULATED
+from tests.support.product import NAMESPACE
 
 WARN, OK = Verdict.WARN, Verdict.OK
 READY = {"type": "Ready", "status": "True"}
@@ -73,11 +73,10 @@ async def owner_says(harness: ActivityHarness, status: Any, *, v2: bool = False)
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_all_refusals_are_shown_together_and_disappear_once_fixed(
-    tmp_path: Path, kubernetes: str
-) -> None:
-    async with activities_in_lab(LabOptions.model_validate({"kubernetes": kubernetes})) as harness:
+@pytest.mark.needs("kubernetes", "namespaces")
+@pytest.mark.timeout(600)
+async def test_all_refusals_are_shown_together_and_disappear_once_fixed(tmp_path: Path) -> None:
+    async with activities_in_lab(LabOptions()) as harness:
         await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
         await nothing_stands_against_it(harness)
         await everything_is_refused_at_once(harness)
@@ -88,8 +87,7 @@ async def test_all_refusals_are_shown_together_and_disappear_once_fixed(
             await a_drain_that_would_harm_others_is_refused(harness)
             await a_replacement_beside_others_that_ail_is_not(harness)
         await a_world_that_holds_still_is_told_from_one_that_moved(harness)
-        if kubernetes == "real":  # the simulated control plane keeps no managedFields
-            await somebody_applies_the_strategy(harness)
+        await somebody_applies_the_strategy(harness)
         await nothing_stands_against_it(harness)
 
 

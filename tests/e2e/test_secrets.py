@@ -31,6 +31,7 @@ from tests.support.encryption import encrypting, line
 from tests.support.guarded_temporal import certificates, guarded
 from tests.support.product import NAMESPACE, ProductHarness, replaced
 
+pytestmark = pytest.mark.timeout(600)
 REASON = "a disk that ann broke"
 REQUEST = {"user_cluster": NAMESPACE, "reason": REASON}
 ALERT = {
@@ -252,7 +253,7 @@ async def test_failed_replacement_leaves_no_secret_anywhere(tmp_path: Path, rece
         result = await result_of({**REQUEST, "drain": "node", "limits": {"drain": "PT8S"}})
         assert (result.outcome, "drain_node" in result.reason) == ("rolled_back", True), result.reason
 
-    lab = LabOptions(shape="bitnami")
+    lab = LabOptions(kubernetes="simulated", shape="bitnami")
     places = await searched(tmp_path, receiver, audit, tokens, replace, lab, ("etcd-1", "hang"))
     telling = {where for where, text in places.items() if budget["name"].encode() in text}
     assert telling >= {"histories", "audit", "notices"}, "the error is told in all of them"

@@ -1,11 +1,11 @@
 """Shapes of real admin clusters: each is either replaced and judged as usual, or refused with a remedy.
 
-CI combines many shapes in the user clusters of variants.py; `make test-full` runs each alone. The refused shapes need
-only a plan, and share one lab.
+tests/support/variants.py combines the supported shapes of the StatefulSet. The refused shapes need only a plan, and
+share one lab.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -13,44 +13,25 @@ from typing import Any
 import pytest
 
 from lab.fixture.names import NODES, OTHER_NAMESPACE
-from lab.fixture.shapes import SHAPES
 from lab.kube_client import ApiError, KubeClient
+from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from replace_etcd.models.plan import Plan
 from tests.support.activity_harness import ActivityHarness, activities_in_lab
 from tests.support.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
-from tests.support.product import NAMESPACE, REAL, SIMULATED, product_in_lab, replaced
-from tests.support.variants import IN_COMMAND
+from tests.support.product import NAMESPACE, product_in_lab, replaced
+from tests.support.waiting import until
 
+pytestmark = pytest.mark.timeout(600)
 MARK = "replace-etcd/"
 ETCD_PODS = {"matchLabels": {"app": "kube-etcd"}}
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-@pytest.mark.parametrize(
-    "shapes", [IN_COMMAND, *((name,) for name in SHAPES if name != "network-disks")], ids="+".join
-)
-async def test_member_is_replaced_in_each_supported_shape(
-    tmp_path: Path, kubernetes: str, shapes: tuple[str, ...]
-) -> None:
-    lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": shapes})
-    async with product_in_lab(lab, tmp_path) as product:
-        await product.destroy(fault="corrupt-db")
-        result = await product.result(await product.start())
-        report = await product.judgement()
-    replaced(result, report)
-
-
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_member_is_replaced_on_a_shared_node_under_a_controller_owned_pdb(
-    tmp_path: Path, kubernetes: str
-) -> None:
+async def test_member_is_replaced_on_a_shared_node_under_a_controller_owned_pdb(tmp_path: Path) -> None:
     """Other user clusters, and a pod that nobody may evict, share the node; the budget has a controller of its own."""
-    lab = LabOptions.model_validate({"kubernetes": kubernetes})
     async with AsyncExitStack() as stack:
-        product = await stack.enter_async_context(product_in_lab(lab, tmp_path))
+        product = await stack.enter_async_context(product_in_lab(LabOptions(), tmp_path))
         admin, harness = product.kube, ActivityHarness.in_lab(product.backend)
         alone = pod_on(NODES[1], "alone", terminationGracePeriodSeconds=1)
         alone["metadata"]["labels"] = {"app": "alone"}
@@ -105,9 +86,11 @@ async def made_again(admin: KubeClient) -> AsyncIterator[None]:
             await asyncio.sleep(0.1)
 
     task = asyncio.create_task(reconcile())
-    await until(lambda: counted(admin))
-    yield
-    task.cancel()
+    try:
+        await until(lambda: counted(admin))
+        yield
+    finally:
+        await cancelled(task)
 
 
 async def counted(admin: KubeClient) -> bool:
@@ -117,11 +100,11 @@ async def counted(admin: KubeClient) -> bool:
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.parametrize("kubernetes", [pytest.param("simulated", marks=pytest.mark.tier("all")), REAL])
-async def test_unsupported_shape_is_refused(kubernetes: str) -> None:
+@pytest.mark.needs("kubernetes")
+async def test_unsupported_shape_is_refused() -> None:
     """Several shapes at once, since a plan takes some seconds; each refusal disappears once its remedy is applied."""
     shapes = ("network-disks", "soft-anti-affinity", "on-delete")
-    lab = LabOptions.model_validate({"kubernetes": kubernetes, "shapes": shapes})
+    lab = LabOptions(shapes=shapes)
     async with activities_in_lab(lab) as harness:
         await harness.lab.destroy("kube-etcd-1", "corrupt-wal")
         own = (await harness.kube.get("pods", "kube-etcd-1", NAMESPACE))["spec"]["nodeName"]
@@ -202,12 +185,6 @@ async def a_rollout_under_way(harness: ActivityHarness) -> AsyncIterator[None]:
     back = [{"op": "remove", "path": "/spec/template/metadata/annotations"}]
     await harness.kube.patch("statefulsets", "kube-etcd", back, NAMESPACE)
     await until(lambda: behind(harness, no=True))
-
-
-async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(30):
-        while not await holds():  # noqa: ASYNC110 - one object, some moments
-            await asyncio.sleep(0.05)
 
 
 async def behind(harness: ActivityHarness, *, no: bool = False) -> bool:

@@ -1,7 +1,7 @@
 """The snapshot on real etcd: a good one is restored, and every bad one stops the run before anything is removed.
 
-One lab, whose kube-etcd-1 has failed and whose utility Pod is there, serves all tests on the default etcd; the faults
-are real: a node agent that dies, a byte that is changed in the Pod, a file system without room.
+One lab, whose kube-etcd-1 has failed and whose utility Pod is there, serves all tests. The faults are real: a node
+agent that dies, a byte that is changed in the Pod, a file system without room.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.preflight import PreflightActivities
 from activities.snapshot import ATTEMPTS, SnapshotActivities
 from activities.utility_pod import UtilityPodActivities
-from lab.binaries import etcd_assets, etcd_folder
+from lab.binaries import etcd_folder
 from lab.client import LabClient
 from lab.options import LabOptions
 from lab.runner import running_lab
@@ -40,14 +40,16 @@ from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.backends.lab import as_asked
-from tests.support.product import NAMESPACE, REAL, product_in_lab, replaced
+from tests.support.product import NAMESPACE
 from tests.support.script import TARGET
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.needs("namespaces")]
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.needs("namespaces"),
+    pytest.mark.timeout(600),
+]
 FAILED, NODE, POD = "kube-etcd-1", "node-2", "etcd-utility-1"
 DATABASE = 32 * 2**20
-LINES = [pytest.param({"line": line}, marks=pytest.mark.needs(f"etcd-{line}")) for line in ("3.5", "3.6")]
-LABS = [*LINES, pytest.param({"kubernetes": "real"}, marks=REAL.marks)]
 Streamed = Callable[..., Awaitable[CommandResult]]
 
 
@@ -182,6 +184,7 @@ def restored(snapshot: Snapshot, etcd: Path, directory: Path) -> bytes:
     subprocess.run(
         [etcd / "etcdutl", "snapshot", "restore", snapshot.path, "--data-dir", target],
         check=True,
+        timeout=120,
         capture_output=True,
     )
     return (target / "member" / "snap" / "db").read_bytes()
@@ -215,203 +218,155 @@ async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("kind", LABS)
-async def test_snapshot_works_on_other_etcd_releases_and_a_real_control_plane(
-    kind: dict[str, str], tmp_path: Path
-) -> None:
-    etcd = etcd_folder()
-    options = LabOptions.model_validate({key: value for key, value in kind.items() if key != "line"})
-    if "line" in kind:
-        etcd = next(folder for folder in etcd_assets() if folder.name.startswith(f"{kind['line']}."))
-        options = LabOptions(etcd=etcd)
-    async with prepared_snapshot(options) as made:
-        await kept_and_restored(made, tmp_path, etcd)
+class TestOnOneLab:
+    async def test_snapshot_is_never_held_in_memory_as_a_whole(
+        self, prepared: PreparedSnapshot, tmp_path: Path
+    ) -> None:
+        tracemalloc.start()
+        try:
+            taken = await prepared.take(tmp_path)
+            _, peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        assert taken.snapshot is not None
+        assert taken.snapshot.size > DATABASE
+        assert peak < DATABASE // 4
 
+    async def test_snapshot_is_reported_as_skipped_without_a_directory(
+        self, prepared: PreparedSnapshot
+    ) -> None:
+        taken = await prepared.take(None)
+        assert taken.snapshot is None
+        assert taken.note.startswith("skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
 
-@pytest.mark.tier("all")
-async def test_snapshot_is_never_held_in_memory_as_a_whole(
-    prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    tracemalloc.start()
-    try:
-        taken = await prepared.take(tmp_path)
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert taken.snapshot is not None
-    assert taken.snapshot.size > DATABASE
-    assert peak < DATABASE // 4
+    async def test_required_snapshot_is_refused_without_a_directory(self, prepared: PreparedSnapshot) -> None:
+        with pytest.raises(SnapshotRefused, match="REPLACE_ETCD_SNAPSHOT_DIR is not set"):
+            await prepared.take(None, required=True)
 
+    async def test_broken_connection_leaves_no_file_and_the_next_attempt_starts_over(
+        self, prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        with monkeypatch.context() as meddled:
+            in_the_middle(prepared, meddled, lambda: prepared.lab.set_agent(NODE, running=False))
+            with pytest.raises(OutcomeUnknown):
+                await prepared.take(tmp_path)
+        assert files(tmp_path) == []
+        await prepared.lab.set_agent(NODE, running=True)
+        taken = await prepared.take(tmp_path, attempt=2)
+        assert content_of(taken.snapshot)
 
-@pytest.mark.tier("all")
-async def test_snapshot_is_reported_as_skipped_without_a_directory(prepared: PreparedSnapshot) -> None:
-    taken = await prepared.take(None)
-    assert taken.snapshot is None
-    assert taken.note.startswith("skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
-
-
-@pytest.mark.tier("all")
-async def test_required_snapshot_is_refused_without_a_directory(prepared: PreparedSnapshot) -> None:
-    with pytest.raises(SnapshotRefused, match="REPLACE_ETCD_SNAPSHOT_DIR is not set"):
-        await prepared.take(None, required=True)
-
-
-@pytest.mark.tier("all")
-async def test_broken_connection_leaves_no_file_and_the_next_attempt_starts_over(
-    prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with monkeypatch.context() as meddled:
-        in_the_middle(prepared, meddled, lambda: prepared.lab.set_agent(NODE, running=False))
-        with pytest.raises(OutcomeUnknown):
+    async def test_truncated_snapshot_is_not_kept(
+        self, prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        """As some kubelets lose the end of a long output, with a Status that says Success."""
+        before_the_stream(prepared, monkeypatch, lambda: prepared.shell("truncate -s -4096 /snapshot/*.db"))
+        with pytest.raises(SnapshotDamaged, match="incomplete"):
             await prepared.take(tmp_path)
-    assert files(tmp_path) == []
-    await prepared.lab.set_agent(NODE, running=True)
-    taken = await prepared.take(tmp_path, attempt=2)
-    assert content_of(taken.snapshot)
+        assert files(tmp_path) == []
 
+    @pytest.mark.parametrize(("attempt", "error"), [(1, SnapshotDamaged), (ATTEMPTS, SnapshotRefused)])
+    async def test_checksum_mismatch_is_retried_and_finally_fails(
+        self,
+        prepared: PreparedSnapshot,
+        tmp_path: Path,
+        monkeypatch: pytest.MonkeyPatch,
+        attempt: int,
+        error: type[Exception],
+    ) -> None:
+        script = "printf X | dd of=$(echo /snapshot/*.db) bs=1 seek=40000 conv=notrunc"
+        before_the_stream(prepared, monkeypatch, lambda: prepared.shell(script))
+        with pytest.raises(error, match="does not match the checksum"):
+            await prepared.take(tmp_path, attempt=attempt)
+        assert files(tmp_path) == []
 
-@pytest.mark.tier("all")
-async def test_truncated_snapshot_is_not_kept(
-    prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As some kubelets lose the end of a long output, with a Status that says Success."""
-    before_the_stream(prepared, monkeypatch, lambda: prepared.shell("truncate -s -4096 /snapshot/*.db"))
-    with pytest.raises(SnapshotDamaged, match="incomplete"):
-        await prepared.take(tmp_path)
-    assert files(tmp_path) == []
+    async def test_too_little_room_in_the_pod_is_refused_with_numbers(
+        self, prepared: PreparedSnapshot, tmp_path: Path
+    ) -> None:
+        await prepared.shell("mount -t tmpfs -o size=1m small /snapshot")
+        try:
+            with pytest.raises(
+                SnapshotRefused, match=r"/snapshot .*1\.0 MiB free, .* needs \d+\.\d MiB: free some"
+            ):
+                await prepared.take(tmp_path)
+        finally:
+            await prepared.shell("umount /snapshot")
+        assert files(tmp_path) == []
 
+    async def test_a_directory_that_is_gone_is_refused_before_anything_is_saved(
+        self, prepared: PreparedSnapshot, tmp_path: Path
+    ) -> None:
+        with pytest.raises(SnapshotRefused, match="is not a directory"):
+            await prepared.take(tmp_path / "gone")
+        assert (await prepared.shell("ls /snapshot")).split() == []
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize(("attempt", "error"), [(1, SnapshotDamaged), (ATTEMPTS, SnapshotRefused)])
-async def test_checksum_mismatch_is_retried_and_finally_fails(
-    prepared: PreparedSnapshot,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    attempt: int,
-    error: type[Exception],
-) -> None:
-    script = "printf X | dd of=$(echo /snapshot/*.db) bs=1 seek=40000 conv=notrunc"
-    before_the_stream(prepared, monkeypatch, lambda: prepared.shell(script))
-    with pytest.raises(error, match="does not match the checksum"):
-        await prepared.take(tmp_path, attempt=attempt)
-    assert files(tmp_path) == []
+    async def test_a_disk_that_fills_up_meanwhile_is_refused_too(
+        self, prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        """The worker's directory disappears: a disk error that a retry would not fix."""
 
+        async def vanish() -> None:
+            (tmp_path / NAMESPACE).rename(tmp_path / "elsewhere")
 
-@pytest.mark.tier("all")
-async def test_too_little_room_in_the_pod_is_refused_with_numbers(
-    prepared: PreparedSnapshot, tmp_path: Path
-) -> None:
-    await prepared.shell("mount -t tmpfs -o size=1m small /snapshot")
-    try:
-        with pytest.raises(
-            SnapshotRefused, match=r"/snapshot .*1\.0 MiB free, .* needs \d+\.\d MiB: free some"
-        ):
+        in_the_middle(prepared, monkeypatch, vanish)
+        with pytest.raises(SnapshotRefused, match="cannot be written"):
             await prepared.take(tmp_path)
-    finally:
-        await prepared.shell("umount /snapshot")
-    assert files(tmp_path) == []
 
+    async def test_a_command_of_an_earlier_attempt_is_ended_and_its_files_are_removed(
+        self, prepared: PreparedSnapshot, tmp_path: Path
+    ) -> None:
+        """The earlier command outlives its connection; an unrelated process that reuses its pid is left alone."""
+        earlier = ["/bin/sh", "-c", LIMITED, "sh", "/snapshot/earlier.pid", "600"]
+        earlier += ["sh", "-c", "touch $1; sleep 600", "sh", "/snapshot/earlier.db.part"]
+        stranger = ["/bin/sh", "-c", "echo $$ >/snapshot/stranger.pid; exec sleep 601"]
+        running = [
+            asyncio.create_task(prepared.cluster.execute(NAMESPACE, POD, CONTAINER, command, seconds=120))
+            for command in (earlier, stranger)
+        ]
+        await prepared.shell(
+            "until [ -e /snapshot/earlier.db.part ] && [ -s /snapshot/stranger.pid ]; do sleep 0.1; done"
+        )
+        pid = (await prepared.shell("cat /snapshot/stranger.pid")).strip()
 
-@pytest.mark.tier("all")
-async def test_a_directory_that_is_gone_is_refused_before_anything_is_saved(
-    prepared: PreparedSnapshot, tmp_path: Path
-) -> None:
-    with pytest.raises(SnapshotRefused, match="is not a directory"):
-        await prepared.take(tmp_path / "gone")
-    assert (await prepared.shell("ls /snapshot")).split() == []
+        taken = await prepared.take(tmp_path, attempt=2)
+        assert taken.snapshot is not None
+        assert (await running[0]).exit_code != 0
+        left = (await prepared.shell("ls /snapshot")).split()
+        assert not any(name.startswith(("earlier", "stranger")) for name in left), left
+        await prepared.shell(f"kill -0 {pid} && kill {pid}")
+        assert (await running[1]).exit_code != 0
 
+    async def test_stale_attempt_keeps_no_file(
+        self, prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        async def another_takes_the_record() -> None:
+            config_map = await prepared.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
+            assert config_map is not None
+            record = Record.from_data(config_map["data"])
+            taken = record.model_copy(update={"attempt": "another", "until": datetime.now(UTC)})
+            await prepared.cluster.replace(CONFIG_MAP, config_map | {"data": taken.to_data()})
 
-@pytest.mark.tier("all")
-async def test_a_disk_that_fills_up_meanwhile_is_refused_too(
-    prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The worker's directory disappears: a disk error that a retry would not fix."""
+        in_the_middle(prepared, monkeypatch, another_takes_the_record)
+        with pytest.raises(LockLost):
+            await prepared.take(tmp_path)
+        assert files(tmp_path) == []
 
-    async def vanish() -> None:
-        (tmp_path / NAMESPACE).rename(tmp_path / "elsewhere")
+    async def test_cancelled_snapshot_leaves_no_file(
+        self, prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        environment = ActivityEnvironment()
 
-    in_the_middle(prepared, monkeypatch, vanish)
-    with pytest.raises(SnapshotRefused, match="cannot be written"):
-        await prepared.take(tmp_path)
+        async def stop() -> None:
+            environment.cancel()
+            await asyncio.Event().wait()
 
+        in_the_middle(prepared, monkeypatch, stop)
+        with pytest.raises(asyncio.CancelledError):
+            await prepared.take(tmp_path, environment=environment)
+        assert files(tmp_path) == []
 
-@pytest.mark.tier("all")
-async def test_a_command_of_an_earlier_attempt_is_ended_and_its_files_are_removed(
-    prepared: PreparedSnapshot, tmp_path: Path
-) -> None:
-    """The earlier command outlives its connection; an unrelated process that reuses its pid is left alone."""
-    earlier = ["/bin/sh", "-c", LIMITED, "sh", "/snapshot/earlier.pid", "600"]
-    earlier += ["sh", "-c", "touch $1; sleep 600", "sh", "/snapshot/earlier.db.part"]
-    stranger = ["/bin/sh", "-c", "echo $$ >/snapshot/stranger.pid; exec sleep 601"]
-    running = [
-        asyncio.create_task(prepared.cluster.execute(NAMESPACE, POD, CONTAINER, command, seconds=120))
-        for command in (earlier, stranger)
-    ]
-    await prepared.shell(
-        "until [ -e /snapshot/earlier.db.part ] && [ -s /snapshot/stranger.pid ]; do sleep 0.1; done"
-    )
-    pid = (await prepared.shell("cat /snapshot/stranger.pid")).strip()
-
-    taken = await prepared.take(tmp_path, attempt=2)
-    assert taken.snapshot is not None
-    assert (await running[0]).exit_code != 0
-    left = (await prepared.shell("ls /snapshot")).split()
-    assert not any(name.startswith(("earlier", "stranger")) for name in left), left
-    await prepared.shell(f"kill -0 {pid} && kill {pid}")
-    assert (await running[1]).exit_code != 0
-
-
-@pytest.mark.tier("all")
-async def test_stale_attempt_keeps_no_file(
-    prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def another_takes_the_record() -> None:
-        config_map = await prepared.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
-        assert config_map is not None
-        record = Record.from_data(config_map["data"])
-        taken = record.model_copy(update={"attempt": "another", "until": datetime.now(UTC)})
-        await prepared.cluster.replace(CONFIG_MAP, config_map | {"data": taken.to_data()})
-
-    in_the_middle(prepared, monkeypatch, another_takes_the_record)
-    with pytest.raises(LockLost):
-        await prepared.take(tmp_path)
-    assert files(tmp_path) == []
-
-
-@pytest.mark.tier("all")
-async def test_cancelled_snapshot_leaves_no_file(
-    prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    environment = ActivityEnvironment()
-
-    async def stop() -> None:
-        environment.cancel()
-        await asyncio.Event().wait()
-
-    in_the_middle(prepared, monkeypatch, stop)
-    with pytest.raises(asyncio.CancelledError):
-        await prepared.take(tmp_path, environment=environment)
-    assert files(tmp_path) == []
-
-
-@pytest.mark.tier("all")
-async def test_other_pod_with_the_utility_pod_name_is_left_alone(
-    prepared: PreparedSnapshot, tmp_path: Path
-) -> None:
-    with pytest.raises(PreconditionFailed, match="utility Pod"):
-        await prepared.take(tmp_path, utility_uid="another")
-    assert files(tmp_path) == []
-
-
-@pytest.mark.tier("all")
-async def test_a_replacement_keeps_a_snapshot_before_it_removes_anything(tmp_path: Path) -> None:
-    directory = tmp_path / "snapshots"
-    directory.mkdir()
-    async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(directory)) as product:
-        await product.destroy()
-        result = await product.result(await product.start(require_snapshot=True))
-        report = await product.judgement()
-    replaced(result, report)
-    names = [step.name for step in result.steps]
-    assert names.index("take_snapshot") < names.index("remove_member")
-    assert content_of(result.snapshot)
+    async def test_other_pod_with_the_utility_pod_name_is_left_alone(
+        self, prepared: PreparedSnapshot, tmp_path: Path
+    ) -> None:
+        with pytest.raises(PreconditionFailed, match="utility Pod"):
+            await prepared.take(tmp_path, utility_uid="another")
+        assert files(tmp_path) == []

@@ -12,10 +12,10 @@ from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.models.result import ReplacementResult
 from tests.support.api import Apis
-from tests.support.backends.lab import as_asked
 from tests.support.product import NAMESPACE, WITHIN, replaced, worker_of
 from tests.support.terminal import Terminal
 
+pytestmark = pytest.mark.timeout(600)
 FAILED = {"berlin": "kube-etcd-1", "paris": "kube-etcd-2"}
 
 
@@ -27,7 +27,9 @@ async def test_user_clusters_of_the_same_name_are_repaired_at_the_same_time(tmp_
         api = apis.one(admin_clusters={name: f"replace-etcd.{name}" for name in FAILED})
         for name, replica in FAILED.items():
             (tmp_path / name).mkdir()
-            lab = labs[name] = await stack.enter_async_context(running_lab(as_asked(LabOptions())))
+            lab = labs[name] = await stack.enter_async_context(
+                running_lab(LabOptions(kubernetes="simulated"))
+            )
             settings = {"REPLACE_ETCD_ADMIN_CLUSTER": name, "REPLACE_ETCD_AUDIT": apis.audit}
             worker = worker_of(temporal, lab, tmp_path / name, settings)
             await worker.start()

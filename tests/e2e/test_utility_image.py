@@ -21,8 +21,9 @@ REFUSED = {
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeypatch):
-    options = LabOptions(shape="kcp")
+    options = LabOptions(kubernetes="simulated", shape="kcp")
     async with activities_in_lab(options) as harness:
 
         async def pods():

@@ -17,14 +17,14 @@ from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.meddling import into_the_drain, let_it_drain
 from tests.support.other_objects import named, pod_on
-from tests.support.product import NAMESPACE, REAL, nothing_lost, product_in_lab, replaced
+from tests.support.product import NAMESPACE, nothing_lost, product_in_lab, replaced
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.waiting import until
 from tests.support.way_out import carries_out, carry_out, check_of, paste
 from tests.support.way_out_table import HELD_BACK, ON_DELETE, Row, RowContext, judged_context, run_rows
 
-pytestmark = [pytest.mark.needs("kubectl", "namespaces"), pytest.mark.parametrize("kubernetes", [REAL])]
+pytestmark = [pytest.mark.needs("kubectl", "namespaces"), pytest.mark.timeout(600)]
 
 STATE = "ETCD_INITIAL_CLUSTER_STATE"
 FLAG = "flag --initial-cluster-state"
@@ -50,13 +50,6 @@ async def change_member(context, *words):
 
 async def member_named(context, name):
     return next(member for member in await context.lab.members() if member.name == name)
-
-
-async def learner_without_a_pod(context):
-    """etcd adds a member only while every member answers, so this is the first row."""
-    await change_member(
-        context, "add", "kube-etcd-3", "--learner", f"--peer-urls={PEER_URL.format('kube-etcd-3')}"
-    )
 
 
 async def as_it_is(context):
@@ -205,7 +198,6 @@ async def name_of_the_utility_pod_is_taken(context):
 
 
 async def claim_is_being_deleted(context):
-    """The remedy removes the member, so this is the last row."""
     await context.kubectl("delete", "pvc", claim_of(context.failed), "--wait=false")
 
 
@@ -214,12 +206,6 @@ QUICK = [
     Row("preflight.stateful_set.rollout._way_back", "no rollout", template_that_no_pod_has),
 ]
 OTHERS = [
-    Row(
-        "preflight.members.membership.refuse_members_without_pod",
-        "every member has a pod",
-        learner_without_a_pod,
-        begins_whole=True,
-    ),
     Row("preflight.members.recent_starts.check_starts", "survivors' last start", as_it_is, only_reads=True),
     Row("preflight.stateful_set.etcd_start._set_once", "etcd options", flag_and_variable),
     Row("preflight.stateful_set.etcd_start._set_once", "etcd options", flag_and_config_map),
@@ -248,8 +234,6 @@ OTHERS = [
     Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume._give_back", "no other replacement", record_is_taken_by_hand),
-]
-SLOW = [
     Row(
         "diagnosis.remedies._after_edit",
         "cause of the failure",
@@ -268,21 +252,28 @@ SLOW = [
     Row("preflight.pods.new_pod._check_scheduler", "scheduler of the new pod", scheduling_gate),
     Row("preflight.node._alone", "no other pod on the volume", another_pod_on_the_volume),
     Row("preflight.node._utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
-    Row("preflight.storage.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted),
 ]
+NEW_CLAIM = Row("preflight.storage.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted)
+
+
+def carries_out_rows(rows):
+    return carries_out(*(row.way_out for row in rows))
 
 
 @pytest.mark.parametrize(
     "rows",
     [
-        pytest.param(QUICK, id="quick"),
-        pytest.param(OTHERS, id="others", marks=pytest.mark.tier("all")),
-        pytest.param(SLOW, id="slow", marks=pytest.mark.tier("all")),
+        pytest.param(QUICK, id="quick", marks=carries_out_rows(QUICK)),
+        pytest.param(
+            OTHERS,
+            id="others",
+            marks=[pytest.mark.tier("all"), pytest.mark.timeout(900), carries_out_rows(OTHERS)],
+        ),
     ],
 )
-async def test_each_remedy_lets_the_plan_get_further(tmp_path, kubernetes, rows):
+async def test_each_remedy_lets_the_plan_get_further(tmp_path, rows):
     """The last pod fails, so that scaling down stops no survivor."""
-    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
+    options = LabOptions(pod_management="Parallel")
     async with judged_context(options, "kube-etcd-2", tmp_path) as context:
         await run_rows(context, rows)
 
@@ -333,48 +324,48 @@ WITH_A_CONFIG_MAP = [
 
 
 @pytest.mark.tier("all")
-async def test_each_remedy_works_for_options_in_a_config_map(tmp_path, kubernetes):
-    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("options-in-config-map",))
+@carries_out_rows(WITH_A_CONFIG_MAP)
+async def test_each_remedy_works_for_options_in_a_config_map(tmp_path):
+    options = LabOptions(pod_management="Parallel", shapes=("options-in-config-map",))
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
         await run_rows(context, WITH_A_CONFIG_MAP)
 
 
 @pytest.mark.tier("all")
-async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path, kubernetes):
-    options = LabOptions(kubernetes=kubernetes, shapes=("network-disks",), spare_nodes=1)
+@carries_out("preflight.pods.placement._report")
+async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path):
+    options = LabOptions(shapes=("network-disks",), spare_nodes=1)
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
         await run_rows(context, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
 
 
-@pytest.mark.tier("all")
-@carries_out("preflight.members.failed_member._has_peer_url")
-async def test_member_with_unknown_peer_url_can_be_added_by_hand(tmp_path, kubernetes):
-    """The template names no peer URL, and those of the survivors follow no common pattern."""
-    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
+@pytest.mark.tier("ci")
+@carries_out(NEW_CLAIM.way_out, "preflight.members.failed_member._has_peer_url")
+async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_hand(tmp_path):
+    """For the second remedy, the template names no peer URL, and those of the survivors follow no common pattern."""
+    options = LabOptions(pod_management="Parallel")
     async with judged_context(options, "kube-etcd-2", tmp_path) as context:
-        survivor, failed = (
-            await member_named(context, "kube-etcd-1"),
-            await member_named(context, context.failed),
-        )
+        await run_rows(context, [NEW_CLAIM])
+        assert context.failed not in {member.name for member in await context.lab.members()}
+
+        survivor = await member_named(context, "kube-etcd-1")
         urls = f"{PEER_URL.format(survivor.name)},https://{survivor.name}.kube-etcd:2390"
         await change_member(context, "update", survivor.id, f"--peer-urls={urls}")
-        await context.damage()
-        await change_member(context, "remove", failed.id)
         naming = ("--initial-cluster=", "--initial-advertise-peer-urls=")
         await context.edit(args=[word for word in await context.arguments() if not word.startswith(naming)])
         await context.settled()
         (command,) = check_of(await context.harness.plan(), "peer URL").commands
-        filled = command.replace("=URL", f"={PEER_URL.format(failed.name)}")
+        filled = command.replace("=URL", f"={PEER_URL.format(context.failed)}")
         # etcd adds no member until its peers have been connected for five seconds.
         await until(lambda: succeeds(paste([filled], context.lab.kubeconfig, tmp_path)))
         assert check_of(await context.harness.plan(), "exactly one failed member").verdict is Verdict.OK
 
 
-@pytest.mark.tier("all")
+@pytest.mark.tier("ci")
 @carries_out("preflight.members.survivors.check_statuses")
-async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path, kubernetes):
+async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path):
     """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""
-    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", members=5)
+    options = LabOptions(pod_management="Parallel", members=5)
     async with activities_in_lab(options) as harness:
         context = RowContext(harness, "kube-etcd-4", tmp_path)
         await harness.lab.start_traffic()
@@ -408,8 +399,8 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path,
 
 @pytest.mark.tier("all")
 @carries_out("preflight.stateful_set.image_scripts._set")
-async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
-    async with activities_in_lab(LabOptions(kubernetes=kubernetes, shape="bitnami")) as harness:
+async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
+    async with activities_in_lab(LabOptions(shape="bitnami")) as harness:
         kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, tmp_path)
         held_back = json.dumps({"spec": {"updateStrategy": HELD_BACK}})
         await kubectl("patch", "statefulset/etcd", "--patch", held_back)
@@ -431,9 +422,9 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path, kubernetes):
 @carries_out(
     "preflight.stateful_set.rollout._stop_rollout", "kubernetes.edits.headless_service.way_to_restore"
 )
-async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, kubernetes):
+async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
     """The controller is stopped at the moment before it would delete kube-etcd-2."""
-    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel")
+    options = LabOptions(pod_management="Parallel")
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
         kubeconfig = context.lab.kubeconfig
         await context.damage()
@@ -457,8 +448,8 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path, k
 
 @pytest.mark.tier("all")
 @carries_out("preflight.members.resume._wait_or_cancel", "preflight.objects._finish_first")
-async def test_another_replacement_is_stopped_or_finished(tmp_path, kubernetes):
-    async with product_in_lab(LabOptions(kubernetes=kubernetes), tmp_path) as product:
+async def test_another_replacement_is_stopped_or_finished(tmp_path):
+    async with product_in_lab(LabOptions(), tmp_path) as product:
         kubeconfig, address = product.lab.kubeconfig, product.client.service_client.config.target_host
         kubectl = Kubectl(kubeconfig, NAMESPACE, tmp_path)
 

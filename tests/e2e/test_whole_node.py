@@ -1,6 +1,7 @@
 """Every failed replica of a node, on real etcd: found, approved once, and replaced or moved."""
 
 import asyncio
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -13,16 +14,26 @@ from replace_etcd.cli.exits import Exit
 from replace_etcd.cluster import NODE as NODES
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.models.failed_replicas import FailedReplicasResult
+from replace_etcd.models.result import Progress
 from replace_etcd.models.survey import WORKFLOW_TYPE, Survey
 from replace_etcd.temporal import replacements
+from tests.support import holds
 from tests.support.another_user_cluster import AnotherUserCluster
 from tests.support.deleted_node import delete_node, delete_pods
-from tests.support.holds import waiting
-from tests.support.product import NAMESPACE, WITHIN, ProductHarness, as_before, product_in_lab, replaced
+from tests.support.product import (
+    NAMESPACE,
+    WITHIN,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_in_lab,
+)
 from tests.support.worker_account import identity, product_with_account
 
+pytestmark = pytest.mark.timeout(600)
 NODE = "node-2"
 ON_THE_NETWORK = LabOptions(shapes=("network-disks", "soft-anti-affinity"))
+WITH_A_SPARE_DISK = LabOptions.model_validate({"kubernetes": "simulated", **ROOM_ELSEWHERE})
 
 
 async def start(product: ProductHarness, **fields: Any) -> WorkflowHandle[Any, FailedReplicasResult]:
@@ -35,10 +46,23 @@ async def start(product: ProductHarness, **fields: Any) -> WorkflowHandle[Any, F
     )
 
 
+async def waiting(run: WorkflowHandle[Any, FailedReplicasResult]) -> Progress:
+    return await asyncio.wait_for(holds.waiting(run), WITHIN)
+
+
+async def result_of(run: WorkflowHandle[Any, FailedReplicasResult]) -> FailedReplicasResult:
+    return await asyncio.wait_for(run.result(), WITHIN)
+
+
 async def survey(product: ProductHarness, **fields: Any) -> Survey:
     """What `replace-etcd survey` prints."""
     found: Survey = await product.client.execute_workflow(
-        WORKFLOW_TYPE, fields, id="survey-etcd.a-test", task_queue="replace-etcd", result_type=Survey
+        WORKFLOW_TYPE,
+        fields,
+        id="survey-etcd.a-test",
+        task_queue="replace-etcd",
+        result_type=Survey,
+        execution_timeout=timedelta(seconds=WITHIN),
     )
     return found
 
@@ -47,21 +71,6 @@ async def lose(product: ProductHarness, node: str) -> None:
     """Lose the node, as people do in a drill."""
     async with asyncio.timeout(WITHIN):
         assert await break_lab(product.lab.layout.directory, None, node, "corrupt-wal") == Exit.OK
-
-
-@pytest.mark.tier("all")
-async def test_failed_replicas_are_found_and_replaced(tmp_path: Path) -> None:
-    async with product_in_lab(LabOptions(), tmp_path) as product:
-        failed = await product.destroy()
-        run = await start(product)
-        await waiting(run)
-        await run.execute_update("approve", {"approver": "ann"})
-        (one,) = (await run.result()).replicas
-        child = replacements.handle(product.client, one.workflow_id, one.run_id)
-        result = await product.result(child)
-        report = await product.judgement()
-    assert (one.user_cluster, one.replica, one.state) == (NAMESPACE, failed, "replaced")
-    replaced(result, report)
 
 
 @pytest.mark.tier("ci")
@@ -78,7 +87,7 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
             "confirm_node_down", {"by": "ann", "reason": "no power", "out_of_service": True}
         )
         await run.execute_update("approve", {"approver": "ann"})
-        (one,) = (await run.result()).replicas
+        (one,) = (await result_of(run)).replicas
         assert "out-of-service" not in str((await product.cluster.get(NODES, NODE) or {})["spec"])
         pod = await product.cluster.get(POD, one.replica, NAMESPACE)
         report = await product.judgement()
@@ -92,7 +101,7 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
 @pytest.mark.tier("all")
 async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(tmp_path: Path) -> None:
     """The replica, whose disk was on that node, starts elsewhere on a new volume."""
-    async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
+    async with product_in_lab(WITH_A_SPARE_DISK, tmp_path) as product:
         await product.lab.start_traffic()
         await lose(product, NODE)
         run = await start(product, node=NODE, new_volume=True)
@@ -100,7 +109,7 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
         await delete_node(product.cluster, NODE)
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
         await run.execute_update("approve", {"approver": "ann"})
-        (one,) = (await run.result()).replicas
+        (one,) = (await result_of(run)).replicas
         report = await product.judgement()
     assert (one.node, one.state) == (NODE, "replaced"), one.reason
     assert report.judgement.lost_writes == 0
@@ -109,19 +118,13 @@ async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
 
 @pytest.mark.tier("all")
 @pytest.mark.parametrize(
-    ("where", "deleted"),
-    [
-        ({"node": NODE}, "node"),
-        ({}, "node"),
-        ({"node": NODE}, "pods"),
-    ],
-    ids=["node", "all", "only the pods deleted"],
+    ("deleted", "scopes"), [("node", [{"node": NODE}, {}]), ("pods", [{"node": NODE}])], ids=["node", "pods"]
 )
 async def test_replica_of_a_lost_node_is_found_by_its_volume(
-    tmp_path: Path, where: dict[str, str], deleted: str
+    tmp_path: Path, deleted: str, scopes: list[dict[str, str]]
 ) -> None:
     """No survey ran before the node's pods were deleted; a request without a new volume is advised to ask for one."""
-    async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
+    async with product_in_lab(WITH_A_SPARE_DISK, tmp_path) as product:
         await product.lab.start_traffic()
         if deleted == "node":
             await product.lab.power_off(NODE)
@@ -129,18 +132,18 @@ async def test_replica_of_a_lost_node_is_found_by_its_volume(
         else:
             await lose(product, NODE)
             await delete_pods(product.cluster, NODE)
-        found = await survey(product, **where)
-        with pytest.raises(WorkflowFailureError) as refused:
-            await (await start(product, **where)).result()
-        run = await start(product, **where, new_volume=True)
+        for where in scopes:
+            ((lost,),) = [etcd.not_healthy for etcd in (await survey(product, **where)).etcds]
+            assert (lost.pod, lost.node) == ("kube-etcd-1", NODE), where
+            with pytest.raises(WorkflowFailureError) as refused:
+                await result_of(await start(product, **where))
+            assert "start again with --new-volume" in str(refused.value.cause), where
+        run = await start(product, **scopes[-1], new_volume=True)
         assert "confirm_node_down" in (await waiting(run)).choices
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})
         await run.execute_update("approve", {"approver": "ann"})
-        (one,) = (await run.result()).replicas
+        (one,) = (await result_of(run)).replicas
         report = await product.judgement()
-    ((lost,),) = [etcd.not_healthy for etcd in found.etcds]
-    assert (lost.pod, lost.node) == ("kube-etcd-1", NODE)
-    assert "start again with --new-volume" in str(refused.value.cause)
     assert (one.node, one.state) == (NODE, "replaced"), one.reason
     assert report.judgement.lost_writes == 0
     as_before(report)
@@ -168,7 +171,7 @@ async def test_all_user_clusters_of_a_dead_node_recover_except_the_refused_one(
         await product.worker.kill()
         await product.worker.start()
         with pytest.raises(WorkflowFailureError) as caught:
-            await run.result()
+            await result_of(run)
         result = FailedReplicasResult.model_validate(caught.value.cause.details[0])  # type: ignore[attr-defined]
         states = {one.user_cluster: one.state for one in result.replicas}
         assert states.pop(without_quorum.namespace) == "refused"
@@ -181,7 +184,7 @@ async def test_all_user_clusters_of_a_dead_node_recover_except_the_refused_one(
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-async def test_plan_of_a_node_creates_nothing(tmp_path: Path) -> None:
+async def test_plan_of_a_node_creates_nothing_and_a_start_replaces_the_failed_replica(tmp_path: Path) -> None:
     """With `imagePullPolicy: Always` a start needs a trial Pod. The API server's audit log shows every request."""
     async with (
         identity("real", tmp_path, whole_node=True) as who,
@@ -205,7 +208,13 @@ async def test_plan_of_a_node_creates_nothing(tmp_path: Path) -> None:
 
         code, out, err = await product.run_cli("plan", "--node", NODE)
         assert (code, changes()) == (Exit.OK, set()), out + err
-        run = await start(product, node=NODE)
+        run = await start(product)
         await waiting(run)
         assert "create pods" in changes()
-        await run.terminate()
+        await run.execute_update("approve", {"approver": "ann"})
+        (one,) = (await result_of(run)).replicas
+        result = await product.result(replacements.handle(product.client, one.workflow_id, one.run_id))
+        report = await product.judgement()
+    assert (one.user_cluster, one.replica, one.state) == (NAMESPACE, "kube-etcd-1", "replaced")
+    assert result.new_member_id in {member.id for member in report.members if member.healthy}
+    nothing_lost(report)

@@ -27,6 +27,7 @@ from tests.support.backends.lab import as_asked
 from tests.support.product import NAMESPACE
 from tests.support.script import TARGET
 
+pytestmark = pytest.mark.timeout(600)
 LAB_TARGET = TARGET.model_copy(update={"certificates_secret": "kube-etcd-certs-7b9c5d"})
 TOOLS_WITHOUT_FLOCK = "for t in sh mv rm find stat mkdir; do ln -sf $(command -v $t) /tmp/$t; done"
 
