@@ -84,6 +84,11 @@ def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=No
     }
 
 
+async def in_time(awaitable):
+    """Wait for a result or an event; after the deadline, the traceback shows which."""
+    return await asyncio.wait_for(awaitable, 60)
+
+
 async def asked(run, waiting_for):
     """Wait until the run asks this question, and return its progress."""
     async with asyncio.timeout(60):

@@ -13,7 +13,7 @@ from replace_etcd.models.plan import Resume
 from replace_etcd.models.recovery_steps import TargetUpdated, Verified
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.script import VOTERS
-from tests.support.scripted_recovery import PODS, asked, script_recovery
+from tests.support.scripted_recovery import PODS, asked, in_time, script_recovery
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_departed_data"]
 JOIN = ["add_learner", "start_learner", "promote_learner"]
@@ -49,7 +49,7 @@ async def ended(scripted, **fields):
         await asked(run, "approval")
         await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
     try:
-        return await run.result()
+        return await in_time(run.result())
     except WorkflowFailureError as error:
         return ReplacementResult.model_validate(error.cause.details[0])
 
@@ -81,7 +81,7 @@ async def test_an_interrupted_run_is_rolled_back_and_planned_again(scripted, scr
     )
     rolled_back = script.block("delete_recovery_record")
     run = asyncio.create_task(ended(scripted))
-    await rolled_back.wait()
+    await in_time(rolled_back.wait())
     script.answers["plan_recovery"] = fresh
     script.release("delete_recovery_record")
     assert ((await run).outcome, script.calls) == (

@@ -7,7 +7,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome
 from tests.support.interrupted import FIND, ONE, TAKE, found, records, restored
-from tests.support.scripted_recovery import recovery_record
+from tests.support.scripted_recovery import in_time, recovery_record
 from workflows.recovery.procedure import COMPENSATIONS
 
 RECOVERY = {"action": Action.RESTORE, "replica": "kube-etcd", "workflow_id": "recover-etcd.user-cluster-1"}
@@ -43,12 +43,12 @@ async def test_after_the_switch_only_the_reason_is_written_down(scripted, seen):
 
 async def test_a_replacement_on_hold_does_not_hide_the_recovery(scripted):
     terminated(scripted.script, Phase.STOPPING, Phase.STOPPING, found(JanitorAction.RUNNING, Phase.HELD))
-    result = await (await scripted.start_janitor(ONE)).result()
+    result = await in_time((await scripted.start_janitor(ONE)).result())
     assert [record.outcome for record in result.records] == [None, Outcome.INTERRUPTED]
     assert TAKE not in scripted.script.calls
 
 
 async def test_take_over_is_only_for_replacements(scripted):
     records(scripted.script)
-    await (await scripted.start_janitor(ONE | {"take_over": "it is gone"})).result()
+    await in_time((await scripted.start_janitor(ONE | {"take_over": "it is gone"})).result())
     assert not scripted.script.inputs[FIND]["with_recoveries"]

@@ -14,7 +14,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.script import Script
-from tests.support.scripted_recovery import PODS, SNAPSHOT, asked, script_recovery
+from tests.support.scripted_recovery import PODS, SNAPSHOT, asked, in_time, script_recovery
 from tests.support.scripted_worker import running_script
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_data"]
@@ -68,7 +68,7 @@ async def approved(scripted, **fields):
 
 async def is_cancelled(run):
     with pytest.raises(WorkflowFailureError) as caught:
-        await run.result()
+        await in_time(run.result())
     return isinstance(caught.value.cause, CancelledError)
 
 
@@ -76,7 +76,7 @@ async def test_the_order_of_the_steps_in_the_sandbox(scripted):
     script = Script()
     script_recovery(script)
     async with running_script(scripted.client, script) as sandboxed:
-        result = await (await approved(sandboxed)).result()
+        result = await in_time((await approved(sandboxed)).result())
     assert script.calls == [*BEFORE, *AFTER]
     assert (result.outcome, result.approved_by, result.snapshot) == (Outcome.RECOVERED, "ann", SNAPSHOT)
     assert script.inputs["switch_data"]["fence"]["phase"] == "switching"
@@ -108,7 +108,7 @@ async def test_a_failure_after_the_switch_holds_and_retry_goes_on(scripted, scri
     for number, step in enumerate(AFTER, 1):
         last_reversible = script.block("confirm_source")
         run = await approved(scripted)
-        await last_reversible.wait()
+        await in_time(last_reversible.wait())
         script.fail(step)
         script.release("confirm_source")
         held = await asked(run, "resolve")
@@ -116,7 +116,7 @@ async def test_a_failure_after_the_switch_holds_and_retry_goes_on(scripted, scri
         assert f"{step} went wrong" in held.reason
         script.calls.clear()
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        assert (await run.result()).outcome is Outcome.RECOVERED
+        assert (await in_time(run.result())).outcome is Outcome.RECOVERED
         assert script.calls == (AFTER if step in SWITCH else START), "started members are not stopped again"
 
 
@@ -143,7 +143,7 @@ async def test_only_the_name_approves_and_a_decline_cleans_up(scripted, script):
 
 
 async def test_a_dry_run_a_refusal_and_a_missing_approval_clean_up(scripted, script):
-    result = await (await start(scripted, dry_run=True)).result()
+    result = await in_time((await start(scripted, dry_run=True)).result())
     assert (result.outcome, script.calls) == (Outcome.PLANNED, [*EXAMINE, *CLEAN_UP])
     assert all(pod in " ".join(result.plan.actions) for pod in PODS)
 
@@ -166,14 +166,14 @@ async def test_abort_rolls_back_only_before_the_switch(scripted, script):
     for step in ("confirm_source", "switch_data"):
         begun = script.block(step)
         run = await approved(scripted)
-        await begun.wait()
+        await in_time(begun.wait())
         await run.execute_update("abort", BY_ANN)
         script.release(step)
         if step in BEFORE:
             assert await is_cancelled(run)
             assert script.calls == [*BEFORE, *ROLLBACK, "request_cancellation"]
         else:
-            assert (await run.result()).cancel_requested
+            assert (await in_time(run.result())).cancel_requested
             assert script.calls == [*BEFORE, *AFTER]
 
 
@@ -182,20 +182,20 @@ async def test_a_run_that_ended_before_the_switch_is_rolled_back_and_planned_aga
     script_recovery(script, resume=Phase.STOPPING)
     rolled_back = script.block("delete_recovery_record")
     run = await start(scripted)
-    await rolled_back.wait()
+    await in_time(rolled_back.wait())
     assert script.inputs["claim_recovery_record"]["fence"]["heir_of"] == ["earlier"]
     script.answers["plan_recovery"] = fresh
     script.release("delete_recovery_record")
     await asked(run, "approval")
     await run.execute_update("approve", APPROVAL)
-    assert (await run.result()).outcome is Outcome.RECOVERED
+    assert (await in_time(run.result())).outcome is Outcome.RECOVERED
     assert script.calls == [*EXAMINE[:2], *ROLLBACK, *BEFORE, *AFTER]
 
 
 async def test_a_run_that_ended_after_the_switch_is_only_finished(scripted, script):
     for phase, rest in ((Phase.SWITCHING, AFTER), (Phase.STARTING, START), (Phase.RESTORING, START)):
         script_recovery(script, resume=phase)
-        result = await (await approved(scripted)).result()
+        result = await in_time((await approved(scripted)).result())
         assert (result.resumed_from, script.calls) == (phase, [*EXAMINE[:2], *rest])
 
     run = await start(scripted)
@@ -212,7 +212,7 @@ async def test_a_lost_node_is_confirmed_before_anything_stops(scripted, script):
     assert (question.choices, "node-1" in question.reason) == (["confirm_node_down", "abort"], True)
     assert (script.calls, script.inputs["examine_data"]["pods"]) == (EXAMINE, PODS[1:])
     await run.execute_update("confirm_node_down", BY_ANN)
-    assert (await run.result()).outcome is Outcome.RECOVERED
+    assert (await in_time(run.result())).outcome is Outcome.RECOVERED
     renewal = ["stop_members", "renew_lost_volumes", "restore_beside_old_data", "switch_data"]
     assert (script.calls, script.inputs["switch_data"]["pods"]) == ([*BEFORE, *renewal, *START], PODS)
 
@@ -223,11 +223,11 @@ async def test_a_lost_node_is_confirmed_before_anything_stops(scripted, script):
 async def test_undo_and_the_deletion_of_the_old_data(scripted, script):
     found = [*EXAMINE[:2], "find_kept_data"]
     script_recovery(script, Action.UNDO)
-    await (await approved(scripted, action="undo")).result()
+    await in_time((await approved(scripted, action="undo")).result())
     assert script.calls == [*found, "stop_clients", *(step for step in AFTER if step != "verify_recovery")]
 
     script_recovery(script, Action.DELETE_OLD_DATA)
-    await (await approved(scripted, action="delete_old_data")).result()
+    await in_time((await approved(scripted, action="delete_old_data")).result())
     assert script.calls == [*found, "delete_kept_data", *CLEAN_UP]
 
 

@@ -30,7 +30,7 @@ async def test_the_first_log_is_what_etcd_itself_writes(tmp_path, folder):
                 assert line, "etcd has exited"
     finally:
         etcd.kill()
-        await etcd.communicate()
+        await asyncio.wait_for(etcd.communicate(), 60)
     said = json.loads(line)
     with (tmp_path / "member/wal" / FILE).open("rb") as file:
         written = file.read(128)
@@ -50,7 +50,7 @@ def test_the_edited_command_skips_the_scripts_only_for_a_learner(tmp_path, is_le
     spec = {"updateStrategy": {}, "template": {"spec": {"containers": [container]}}}
     command = skipping_scripts({"spec": spec}, "etcd")[-1]["value"]
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "ETCD_DATA_DIR": str(tmp_path)}
-    assert subprocess.check_output([*command, "b"], env=environment, text=True).strip() == runs
+    assert subprocess.check_output([*command, "b"], env=environment, text=True, timeout=60).strip() == runs
 
 
 @pytest.mark.parametrize(

@@ -56,7 +56,7 @@ def volume(root, *, fails_at_move=0, size_limit=0):
     async def execute(_namespace, _pod, _container, command, *, seconds):
         pipe, path = asyncio.subprocess.PIPE, f"{tools}:{os.environ['PATH']}"
         process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe, env={"PATH": path})
-        output, errors = await process.communicate()
+        output, errors = await asyncio.wait_for(process.communicate(), 60)
         return CommandResult(output.decode(), errors.decode(), process.returncode)
 
     planned = target(has_start_scripts=True)
