@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 from collections.abc import Callable
 from datetime import timedelta
@@ -26,7 +27,7 @@ from pathlib import Path
 from tests.support.faults.killer import again_and_again
 
 def live():
-    print(os.getpid(), flush=True)
+    os.write(1, b"%d\\n" % os.getpid())  # print may write the newline apart, and a kill may come in between
     lives = len(Path("mortal.log").read_text().splitlines())
     if sys.argv[lives:]:
         return int(sys.argv[lives])
@@ -36,6 +37,7 @@ def live():
 again_and_again(live)
 """
 POLL = 0.01
+WITHIN = 60
 
 
 def program(directory: Path, *arguments: str) -> Component:
@@ -46,9 +48,12 @@ def program(directory: Path, *arguments: str) -> Component:
 
 async def born(process: Component, number: int) -> list[str]:
     """Return the pids of the program's first children."""
-    while len(pids := process.last_words().splitlines()) < number:  # noqa: ASYNC110 - it can only write
-        await asyncio.sleep(POLL)
-    return pids
+    await until(lambda: len(pids(process)) >= number, process)
+    return pids(process)
+
+
+def pids(process: Component) -> list[str]:
+    return re.findall(r"^(\d+)\n", process.log.read_text(), re.MULTILINE)
 
 
 async def test_killed_process_is_replaced(tmp_path: Path) -> None:
@@ -75,12 +80,12 @@ async def test_paused_or_stopped_process_runs_again_when_allowed(tmp_path: Path)
     try:
         await born(process, 1)
         mortal.pause()
-        await until(lambda: not mortal.is_awake)
+        await until(lambda: not mortal.is_awake, process)
         mortal.resume()
-        await until(lambda: mortal.is_awake)
+        await until(lambda: mortal.is_awake, process)
         await mortal.keep_away()
         assert not mortal.is_awake
-        assert len(process.last_words().splitlines()) == 1
+        assert len(pids(process)) == 1
         mortal.let_back()
         await born(process, 2)
         assert mortal.is_awake
@@ -88,19 +93,26 @@ async def test_paused_or_stopped_process_runs_again_when_allowed(tmp_path: Path)
         await process.kill()
 
 
-async def until(holds: Callable[[], bool]) -> None:
-    """Wait for what the kernel does in its own time."""
-    async with asyncio.timeout(10):
-        while not holds():  # noqa: ASYNC110 - nothing announces it
-            await asyncio.sleep(POLL)
+async def until(holds: Callable[[], bool], process: Component) -> None:
+    """Wait for what the kernel or another process does in its own time."""
+    try:
+        async with asyncio.timeout(WITHIN):
+            while not holds():  # noqa: ASYNC110 - nothing announces it
+                await asyncio.sleep(POLL)
+    except TimeoutError:
+        pytest.fail(
+            f"the condition is false after {WITHIN} s; the program printed:\n{process.log.read_text()}"
+        )
 
 
 async def test_failed_process_is_restarted_and_successful_process_is_not(tmp_path: Path) -> None:
     process = program(tmp_path, "2", "1", "0")
     await process.start()
-    await process.wait()
-    assert process.exit_code == 0
-    assert len(await born(process, 3)) == 3
+    try:
+        await until(lambda: not process.running, process)
+    finally:
+        await process.kill()
+    assert (process.exit_code, len(pids(process))) == (0, 3)
 
 
 @pytest.mark.tier("ci")
@@ -121,9 +133,7 @@ async def test_a_worker_that_answers_no_workflow_task_is_restarted(
         asyncio.create_task(hung_worker.restart_hung_worker(lambda: run, mortal, hung)),
     ]
     try:
-        async with asyncio.timeout(60):
-            while not mortal.kills:  # noqa: ASYNC110 - it happens in another process
-                await asyncio.sleep(POLL)
+        await until(lambda: mortal.kills > 0, process)
         assert "in live" in hung[0]
     finally:
         for task in tasks:

@@ -19,7 +19,10 @@ from replace_etcd.runtime.process import run_and_exit
 
 POLL = 0.01
 STACKS = signal.SIGUSR1
-STACKS_WITHIN = 5.0
+STACKS_WITHIN = 10.0
+OUTERMOST = b" in again_and_again\n"
+"""The last frame of interest: `faulthandler` writes piece by piece, and the main thread last."""
+DEAD_WITHIN = 60.0
 DEAD, STOPPED = "ZX", "T"
 """Process states. A dead process stays a zombie until its parent, which may be paused, reaps it."""
 
@@ -59,7 +62,7 @@ class Mortal:
                 os.kill(child, STACKS)
         with suppress(TimeoutError):
             async with asyncio.timeout(STACKS_WITHIN):
-                while b"most recent call first" not in self._process.log.read_bytes()[said:]:  # noqa: ASYNC110
+                while OUTERMOST not in self._process.log.read_bytes()[said:]:  # noqa: ASYNC110
                     await asyncio.sleep(POLL)
         return self._process.log.read_bytes()[said:].decode(errors="replace")
 
@@ -97,8 +100,9 @@ class Mortal:
             with suppress(ProcessLookupError):  # another request has already killed it
                 os.kill(child, signal.SIGKILL)
                 self.kills += 1
-        while _any_alive(children):  # noqa: ASYNC110 - only their parent can wait for them
-            await asyncio.sleep(POLL)
+        async with asyncio.timeout(DEAD_WITHIN):
+            while _any_alive(children):  # noqa: ASYNC110 - only their parent can wait for them
+                await asyncio.sleep(POLL)
 
 
 def _children(pid: int | None) -> list[int]:
