@@ -111,7 +111,9 @@ class AdminCluster:
         await self._of_user_cluster.aclose()
         await real_nodes.clear(self.client, node_labels(options))
         self._etcd_pki = etcd_pki(options, self._certificates)
-        await self._start_user_cluster(await self._objects(wanted))
+        objects = await self._objects(wanted)
+        if not wanted.empty:
+            await self._start_user_cluster(objects)
 
     async def _objects(self, wanted: Reset) -> Objects:
         """Render the user cluster's etcd; for real nodes, publish its images, too."""

@@ -39,3 +39,5 @@ class Reset(BaseModel):
     """A JSON patch for etcd's StatefulSet, applied before the StatefulSet is created."""
     images: list[Image] = []
     """Images to publish beside those of the fixture, or in their place."""
+    empty: bool = False
+    """Create no user cluster, which leaves the nodes to a chart. Until the next reset there is nothing to judge."""

@@ -5,7 +5,7 @@ which fails if the member is listed; the hook leaves a file that makes the next 
 that has added itself leaves an empty `member_id`, with which it does not start again.
 """
 
-from lab.real_nodes.models import Image
+from lab.real_nodes.models import Image, Reset
 from tests.support.backends.real_nodes import eventually, reset
 
 STATE = "ETCD_INITIAL_CLUSTER_STATE"
@@ -53,12 +53,13 @@ def manifests(image, *, has_hook, state_in_config_map, volume, pods):
     labels = {"app": "vault"}
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     service = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": labels}
+    pod = {"containers": [container], "terminationGracePeriodSeconds": 10}
     stateful_set = {
         "serviceName": "vault",
         "replicas": len(pods),
         "podManagementPolicy": "Parallel",
         "selector": {"matchLabels": labels},
-        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
         "volumeClaimTemplates": [{"metadata": {"name": "disk"}, "spec": claim}],
     }
     if volume:
@@ -73,6 +74,11 @@ def manifests(image, *, has_hook, state_in_config_map, volume, pods):
     ]
 
 
+def exclusive(spec):
+    """An edit for `Chart.install`: only one pod at a time may mount a claim."""
+    spec["volumeClaimTemplates"][0]["spec"]["accessModes"] = ["ReadWriteOncePod"]
+
+
 class Chart:
     """The installed chart, in the namespace `vault`."""
 
@@ -84,7 +90,7 @@ class Chart:
         self, *, has_scripts=True, state_in_config_map=False, volume=None, pods=PODS, edit=None
     ):
         product, image, files = self.product, "charts.example/etcd:old", {}
-        await reset(product)
+        await reset(product, Reset(empty=True))
         for name, text in (
             {"entrypoint.sh": ENTRYPOINT, "prestop.sh": PRE_STOP}.items() if has_scripts else ()
         ):

@@ -1,11 +1,13 @@
-"""One lab for all tests of a file: a lab with real nodes keeps part of a core busy for as long as it runs."""
+"""One lab for all tests of this folder. It ends after the last of them, because it keeps part of a core busy."""
 
 import pytest_asyncio
 
 from tests.support.backends.real_nodes import product_on_real_nodes
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
+@pytest_asyncio.fixture(scope="package", loop_scope="session")
 async def product(tmp_path_factory):
-    async with product_on_real_nodes(tmp_path_factory.mktemp("product")) as running:
+    """The product on four nodes; the fourth has no member. The API server writes an audit log."""
+    directory = tmp_path_factory.mktemp("product")
+    async with product_on_real_nodes(directory, spare_nodes=1, audit_log=directory / "audit.log") as running:
         yield running

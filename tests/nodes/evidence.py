@@ -11,7 +11,7 @@ IN_NAMESPACE = ("pods", "events", "statefulsets", "controllerrevisions", "persis
 QUESTIONS = ("endpoint status", "endpoint hashkv", "alarm list", "member list")
 
 
-async def save_evidence(product, folder, namespace=NAMESPACE):
+async def save_evidence(product, folder):
     """One file for each answer; a request that fails leaves FAILED and its error instead."""
     folder.mkdir(parents=True, exist_ok=True)
 
@@ -32,21 +32,19 @@ async def save_evidence(product, folder, namespace=NAMESPACE):
             text = f"FAILED\n{error}"
         (folder / f"{pod}.{question.replace(' ', '-')}.json").write_text(text)
 
-    paths = {kind: path_of(kind, "", namespace) for kind in IN_NAMESPACE}
+    paths = {kind: path_of(kind, "", NAMESPACE) for kind in IN_NAMESPACE}
     paths |= {kind: path_of(kind) for kind in ("persistentvolumes", "nodes")}
-    paths["resourcequotas"] = f"/api/v1/namespaces/{namespace}/resourcequotas"
-    paths["namespace"] = path_of("namespaces", namespace)
+    paths["resourcequotas"] = f"/api/v1/namespaces/{NAMESPACE}/resourcequotas"
+    paths["namespace"] = path_of("namespaces", NAMESPACE)
     answers = [save(f"{name}.json", path) for name, path in paths.items()]
-    for pod in await product.kube.list("pods", namespace):
+    for pod in await product.kube.list("pods", NAMESPACE):
         name = pod["metadata"]["name"]
-        if namespace == NAMESPACE and name not in product.backend.shape.replicas(
-            product.backend.options.members
-        ):
+        if name not in product.backend.shape.replicas(product.backend.options.members):
             continue
-        log = path_of("pods", name, namespace, "log")
+        log = path_of("pods", name, NAMESPACE, "log")
         answers.append(save(f"{name}.log", log, tailLines="200"))
         answers.append(save(f"{name}.previous.log", log, tailLines="200", previous="true"))
         runs = any("running" in each["state"] for each in pod["status"].get("containerStatuses", []))
-        if runs and namespace == NAMESPACE:
+        if runs:
             answers += [ask(name, question) for question in QUESTIONS]
     await asyncio.gather(*answers)

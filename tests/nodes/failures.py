@@ -1,24 +1,34 @@
 """Each kind of failure that the diagnosis tells apart, as a real kubelet and a real etcd report it."""
 
+import json
 from contextlib import asynccontextmanager
 
 from lab.fixture.names import NAMESPACE, node_of
 from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
-from tests.nodes.causes import status_of
-from tests.nodes.situation import Situation
-from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, setting
+from lab.real_nodes.models import Image
+from tests.nodes.situation import Situation, by_the_diagnosis
+from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, refusal_of, setting
+from tests.support.way_out import carries_out
 
 OTHERS = ("kube-etcd-0", "kube-etcd-2")
 POD = "/spec/template/spec"
 ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
 NOT_CURED = "A replacement does not cure this."
 CURED = "A replacement cures this."
+NO_LOST_QUORUM = ("quorum is lost", "restore.md")
+IN_TURN = "from a running member to a lost quorum"
 
 
 def flag(text):
     """etcd takes the last of two flags with the same name."""
     return setting(f"{CONTAINER}/args/-", text)
+
+
+async def status_of(product, member):
+    return json.loads(await product.backend.etcdctl("endpoint", "status", "-w", "json", member=member))[0][
+        "Status"
+    ]
 
 
 async def edit_template(product, *operations):
@@ -32,12 +42,23 @@ async def edit_template(product, *operations):
     await eventually(is_observed, "the controller to see the template")
 
 
+async def recreate(product, *operations):
+    """Create the failed member's pod anew, from the survivors' template with these edits; return the new pod."""
+    revision = (await product.backend.pod(OTHERS[0]))["metadata"]["labels"]["controller-revision-hash"]
+    template = (await product.kube.get("controllerrevisions", revision, NAMESPACE))["data"]["spec"][
+        "template"
+    ]
+    del template["$patch"]
+    await edit_template(product, setting("/spec/template", template), *operations)
+    await product.backend.delete_pod()
+    return await product.backend.until_pod(bool)
+
+
 def recreated_with(*operations, until="CrashLoopBackOff"):
     """Only the failed member's pod gets the edited template; its data stays intact."""
 
     async def produce(product):
-        await edit_template(product, *operations)
-        await product.backend.delete_pod()
+        await recreate(product, *operations)
         await product.backend.until_waiting(until)
 
     return produce
@@ -45,18 +66,21 @@ def recreated_with(*operations, until="CrashLoopBackOff"):
 
 def until_event(reason, *operations):
     async def produce(product):
-        await edit_template(product, *operations)
-        await product.backend.delete_pod()
-        fields = f"--field-selector=involvedObject.name={FAILED},reason={reason}"
+        pod = await recreate(product, *operations)
+        fields = f"involvedObject.uid={pod['metadata']['uid']},reason={reason}"
         await eventually(
-            lambda: product.backend.kubectl("get", "events", fields, "--output=name"), f"an Event {reason}"
+            lambda: product.kube.list("events", NAMESPACE, fieldSelector=fields), f"an Event {reason}"
         )
 
     return produce
 
 
 def damaged(fault):
-    return lambda product: product.backend.damage(fault=fault)
+    async def produce(product):
+        await product.lab.destroy(FAILED, fault)
+        await recreated_with()(product)
+
+    return produce
 
 
 out_of_memory = recreated_with(setting(f"{CONTAINER}/resources", {"limits": {"memory": "12Mi"}}))
@@ -69,18 +93,27 @@ killed_by_a_probe = recreated_with(
 )
 
 
-async def volume_is_read_only(product):
-    async with product.backend.without_pod():
-        await product.backend.shrink_volume()
-        await product.backend.on_volume('mount -o remount,ro "$PWD"')
-    await product.backend.until_waiting("CrashLoopBackOff")
+async def cut_off_from_its_peers(product):
+    """One member runs and has lost the network to its peers; the other two take writes."""
+    await product.backend.cut_off_from_peers()
+
+    async def follows_nobody():
+        return not (await status_of(product, FAILED)).get("leader")
+
+    await eventually(follows_nobody, "the member to lose its leader")
+    await eventually(lambda: product.backend.etcdctl("put", "key", "value"), "a write of the other two")
 
 
-async def intact_on_a_full_volume(product):
-    async with product.backend.without_pod():
-        await product.backend.shrink_volume()
-        await product.backend.fill_volume()
-    await product.backend.until_waiting("CrashLoopBackOff")
+async def corrupt_alarm(product):
+    """The alarm CORRUPT is raised for one member: every member answers, and nobody can write."""
+    alarm = {
+        "action": "ACTIVATE",
+        "alarm": "CORRUPT",
+        "memberID": str(int(await product.backend.member_id(), 16)),
+    }
+    await product.lab.call_etcd("kube-etcd-0", "maintenance/alarm", alarm)  # etcdctl can only disarm an alarm
+    assert "alarm:CORRUPT" in await product.backend.etcdctl("alarm", "list")
+    assert "corrupt cluster" in await refusal_of(product.backend.etcdctl("put", "key", "value"))
 
 
 async def cut_off_and_restarted(product):
@@ -93,6 +126,24 @@ async def cut_off_and_restarted(product):
         return status["restartCount"] and "running" in status["state"]
 
     await product.backend.until_pod(runs_again)
+
+
+async def reconnect(product):
+    for other in OTHERS:
+        await product.lab.set_partition(FAILED, other, cut=False)
+    await eventually(lambda: product.backend.etcdctl("get", "key", "-w", "json", member=FAILED), "a read")
+
+
+async def image_cannot_be_pulled(product):
+    """The image has left its registry, and one node has no copy; the data is intact."""
+    await product.lab.withdraw_image(IMAGE)
+    await product.lab.set_image(node_of(FAILED), IMAGE, present=False)
+    await product.backend.delete_pod()
+    await product.backend.until_waiting("ImagePullBackOff")
+
+
+async def publish_image(product):
+    await product.lab.publish_image(Image(name=IMAGE, etcd=product.backend.etcd))
 
 
 async def has_other_data(product):
@@ -115,7 +166,8 @@ async def leads_with_other_data(product):
     leader = next(
         pod for pod, status in statuses.items() if status["leader"] == status["header"]["member_id"]
     )
-    await product.backend.etcdctl("move-leader", own, member=leader)
+    if leader != FAILED:
+        await product.backend.etcdctl("move-leader", own, member=leader)
 
 
 @asynccontextmanager
@@ -171,49 +223,64 @@ async def database_is_full(product):
     await product.lab.call_etcd("kube-etcd-0", "maintenance/alarm", alarm)
 
 
+async def disarm(product):
+    await product.backend.etcdctl("alarm", "disarm")
+
+
 async def two_are_damaged(product):
-    await product.backend.damage()
+    await damaged("wipe")(product)
     await product.backend.damage("kube-etcd-2")
 
 
 async def node_is_cordoned(product):
     await product.backend.kubectl("cordon", node_of(FAILED))
-    await product.backend.delete_pod()
+    await recreate(product)
     await product.backend.until_pod(lambda pod: pod["status"].get("conditions"))
 
 
-def refused(name, produce, *words, **more):
-    return Situation(
-        name, produce, "refused", says=(NOT_CURED, *words), never_says=("quorum is lost",), **more
-    )
+async def uncordon(product):
+    await product.backend.kubectl("uncordon", node_of(FAILED))
 
 
-def replaced(name, produce, *words, **more):
-    return Situation(name, produce, "replaced", says=(CURED, *words), **more)
+def refused(name, produce, *words, group=IN_TURN, **more):
+    return Situation(name, produce, "refused", (NOT_CURED, *words), NO_LOST_QUORUM, group=group, **more)
+
+
+def planned(name, produce, *words, group=IN_TURN, **more):
+    return Situation(name, produce, "planned", (CURED, *words), group=group, **more)
 
 
 FAILING_SCRIPT = ["sh", "-c", "echo cannot read the settings >&2; exit 1"]
 MISSING_KEY = {"name": "LEVEL", "valueFrom": {"configMapKeyRef": {"name": "absent", "key": "level"}}}
+AFTER_AN_EDIT = (carries_out("diagnosis.remedies.way_out_of", "diagnosis.remedies._after_edit"),)
 
-SITUATIONS = [
-    replaced("damaged-database", damaged("corrupt-db"), "its database is damaged"),
-    replaced("wiped", damaged("wipe"), "its data is gone"),
-    replaced("hangs", damaged("hang"), f"{FAILED} hangs"),
-    replaced("has-other-data", has_other_data, "has other data than the majority"),
-    replaced("leads-with-other-data", leads_with_other_data, "has other data than the majority"),
-    replaced("bootstrapped-its-own-cluster", bootstrapped_its_own_cluster, "another cluster", writes=False),
-    replaced("removed-by-hand", removed_by_hand, "it was removed from the cluster"),
-    refused("out-of-memory", out_of_memory, "OOMKilled"),
+OF_A_RUNNING_MEMBER = [
+    refused("database-is-full", database_is_full, f"NOSPACE of {FAILED}", repair=disarm),
+    refused("cut-off-and-restarted", cut_off_and_restarted, "its peers cannot be reached", repair=reconnect),
+    refused(
+        "cut-off-from-its-peers",
+        cut_off_from_its_peers,
+        f"{FAILED} runs, but is cut off",
+        repair=by_the_diagnosis,
+        marks=(carries_out("diagnosis.remedies.way_out_of"),),
+    ),
+]
+WITH_INTACT_DATA = [
+    refused("out-of-memory", out_of_memory, "OOMKilled", repair=by_the_diagnosis, marks=AFTER_AN_EDIT),
+    refused(
+        "killed-by-a-probe",
+        killed_by_a_probe,
+        "is restarted by its livenessProbe",
+        repair=by_the_diagnosis,
+        marks=AFTER_AN_EDIT,
+    ),
     refused("unknown-flag", unknown_flag, "flag provided but not defined"),
-    refused("killed-by-a-probe", killed_by_a_probe, "is restarted by its livenessProbe"),
     refused("certificate-is-missing", recreated_with(flag("--peer-cert-file=/absent.crt")), "/absent.crt"),
     refused(
         "files-of-another-user",
         recreated_with(setting(f"{POD}/securityContext", {"runAsUser": 1001})),
         "permission denied",
     ),
-    refused("volume-is-read-only", volume_is_read_only, "read-only file system"),
-    refused("intact-on-a-full-volume", intact_on_a_full_volume, "no space left on device"),
     refused(
         "secret-is-missing",
         until_event("FailedMount", setting(f"{POD}/volumes/0/secret/secretName", "absent")),
@@ -248,14 +315,33 @@ SITUATIONS = [
         until_event("FailedScheduling", setting(f"{CONTAINER}/resources", {"requests": {"cpu": "1000"}})),
         "Insufficient cpu",
     ),
-    refused("node-is-cordoned", node_is_cordoned, "unschedulable"),
-    refused("cut-off-and-restarted", cut_off_and_restarted, "its peers cannot be reached"),
-    refused("database-is-full", database_is_full, f"NOSPACE of {FAILED}"),
+    refused("node-is-cordoned", node_is_cordoned, "unschedulable", repair=uncordon),
+]
+WITH_DAMAGED_DATA = [
+    planned("damaged-database", damaged("corrupt-db"), "its database is damaged"),
+    planned("wiped", damaged("wipe"), "its data is gone"),
     Situation(
-        "own-cluster-has-more-data", own_cluster_has_more_data, "refused", ("would delete",), writes=False
+        "two-are-damaged",
+        two_are_damaged,
+        "refused",
+        ("the quorum is lost",),
+        also_failed=("kube-etcd-2",),
+        group=IN_TURN,
+    ),
+]
+ON_A_NEW_CLUSTER = [
+    planned("removed-by-hand", removed_by_hand, "it was removed from the cluster", group=""),
+    Situation(
+        "leads-with-other-data", leads_with_other_data, says=(CURED, "has other data than the majority")
     ),
     Situation(
-        "two-are-damaged", two_are_damaged, "refused", ("the quorum is lost",), also_failed=("kube-etcd-2",)
+        "bootstrapped-its-own-cluster",
+        bootstrapped_its_own_cluster,
+        says=(CURED, "another cluster"),
+        writes=False,
+    ),
+    Situation(
+        "own-cluster-has-more-data", own_cluster_has_more_data, "refused", ("would delete",), writes=False
     ),
     Situation(
         "forced-a-new-cluster",
@@ -266,3 +352,25 @@ SITUATIONS = [
         also_failed=OTHERS,
     ),
 ]
+IN_CI = [
+    Situation(
+        "corrupt-alarm", corrupt_alarm, says=(f"{FAILED} has a CORRUPT alarm",), group="CI", in_ci=True
+    ),
+    refused(
+        "image-cannot-be-pulled",
+        image_cannot_be_pulled,
+        IMAGE,
+        "cannot be pulled",
+        group="CI",
+        repair=publish_image,
+        in_ci=True,
+    ),
+    planned(
+        "damaged-log",
+        damaged("corrupt-wal"),
+        f"{FAILED} crashes: its write-ahead log is damaged (`walpb: crc mismatch`)",
+        group="CI",
+        in_ci=True,
+    ),
+]
+SITUATIONS = [*IN_CI, *OF_A_RUNNING_MEMBER, *WITH_INTACT_DATA, *WITH_DAMAGED_DATA, *ON_A_NEW_CLUSTER]

@@ -10,7 +10,6 @@ from lab.binaries import control_plane_folder
 from lab.fixture.names import NAMESPACE, SECRET
 from lab.pki import ETCD_CA_FILE, ETCD_CERTIFICATE_FILE, ETCD_KEY_FILE, Authority
 from lab.real_nodes.models import Image
-from tests.nodes.chart import PODS
 from tests.support.backends.real_nodes import eventually
 
 IMAGE = "charts.example/kube-apiserver:real"
@@ -46,7 +45,6 @@ class Storage:
         return {"name": "etcd", "projected": {"sources": sources}}
 
 
-CHART = Storage("vault", [f"http://{pod}.vault:2379" for pod in PODS])
 STORAGES = {
     None: Storage(
         NAMESPACE,

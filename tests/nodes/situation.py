@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
@@ -11,12 +12,14 @@ import pytest
 
 from lab import judge
 from lab.fixture.names import NAMESPACE
+from lab.observe import is_ready
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
 from tests.nodes.evidence import save_evidence
-from tests.support.backends.real_nodes import FAILED, POLL, cli, reset
+from tests.support.backends.real_nodes import FAILED, POLL, cli, continuing, eventually
 from tests.support.faults.observations import sightings
 from tests.support.product import WITHIN, ProductHarness
+from tests.support.way_out import carry_out
 
 EVIDENCE = "REPLACE_ETCD_TEST_EVIDENCE"
 """A folder in which to save what Kubernetes, etcd and the plan said in each situation."""
@@ -26,13 +29,13 @@ LIMITS = {"drain": 120, "rejoin": 120}
 
 @dataclass(frozen=True)
 class Situation:
-    """One row of `make test-nodes`."""
+    """One row of a table of situations."""
 
     name: str
     produce: Callable[[ProductHarness], Awaitable[None]]
     """Brings a healthy user cluster into the situation, and returns only when it has seen that state."""
-    verdict: Literal["replaced", "refused"] | None = None
-    """None: any verdict that keeps the promise."""
+    verdict: Literal["replaced", "planned", "refused", "rolled_back"] = "replaced"
+    """`planned`: the plan is accepted, and the situation ends there, because another proves the same replacement."""
     says: tuple[str, ...] = ()
     """Words that the plan must contain."""
     never_says: tuple[str, ...] = ()
@@ -43,15 +46,17 @@ class Situation:
     failed: str = FAILED
     also_failed: tuple[str, ...] = ()
     """Further members that crash again and again: their restarts are not the product's doing."""
-    user_cluster: str = NAMESPACE
-    """Another namespace for a chart; the lab's writer and judge know only its own user cluster."""
-    needs: tuple[str, ...] = ()
+    group: str = ""
+    """Consecutive situations of a group share one user cluster; each leaves it fit for the later ones."""
+    repair: Callable[[ProductHarness], Awaitable[None]] | None = None
+    """Ends the situation after its verdict."""
+    marks: tuple[pytest.MarkDecorator, ...] = ()
     in_ci: bool = False
 
     def parameter(self):
         """The row as a parameter of a test."""
-        needs = [pytest.mark.needs(*self.needs), pytest.mark.tier("ci" if self.in_ci else "all")]
-        return pytest.param(self, id=self.name, marks=needs)
+        tier = pytest.mark.tier("ci" if self.in_ci else "all")
+        return pytest.param(self, id=self.name, marks=[tier, *self.marks])
 
 
 @dataclass(frozen=True)
@@ -60,7 +65,7 @@ class Played:
 
     plan: str
     verdict: str
-    """`refused`, `held`, or the outcome of the replacement."""
+    """`refused`, `planned`, `held`, or the outcome of the replacement."""
     reason: str = ""
     removed: bool = False
     """Whether a member that was listed before the run is no longer listed."""
@@ -71,35 +76,67 @@ class Played:
         return self.plan.strip().partition("\n")[0]
 
 
-async def produce(product, situation):
-    """Bring a new user cluster into the situation."""
-    await reset(product, situation.cluster)
-    if situation.writes:
-        await product.lab.start_traffic()
-    await situation.produce(product)
+@asynccontextmanager
+async def produced(product, situation):
+    """Bring a user cluster into the situation, and yield the lab's evidence; repair it after the block."""
+    async with continuing(product, situation.group, situation.cluster):
+        if situation.writes:
+            await product.lab.start_traffic()
+        await situation.produce(product)
+        before = await product.lab.evidence()
+        yield before
+        if situation.repair:
+            await situation.repair(product)
+            await assert_promises_kept(product, situation, Played("", "refused"), before)
+
+
+async def plan_of(product):
+    return (await product.result(await product.start(dry_run=True))).plan
+
+
+async def until_nothing_is_to_be_replaced(product):
+    await product.backend.until_pod(is_ready)
+
+    async def is_healthy():
+        return (await plan_of(product)).is_needless
+
+    await eventually(is_healthy, "a plan that finds every member healthy")
+
+
+async def by_the_diagnosis(product):
+    """Paste the commands of the diagnosis as they are printed; the member comes back with its data."""
+    await carry_out(await plan_of(product), "cause of the failure", product.lab.kubeconfig, product.directory)
+    await until_nothing_is_to_be_replaced(product)
 
 
 async def play(product, situation):
-    """Plan, and replace unless the plan refuses."""
+    """Plan, and replace if the situation asks for that and the plan does not refuse."""
     folder = Path(os.environ[EVIDENCE], situation.name) if EVIDENCE in os.environ else None
     if folder:
-        await save_evidence(product, folder, situation.user_cluster)
-    code, plan = await cli(product, "plan", "--user-cluster", situation.user_cluster, "--verbose")
+        await save_evidence(product, folder)
+    code, plan = await cli(product, "plan", "--user-cluster", NAMESPACE, "--verbose")
     if folder:
         (folder / "plan.txt").write_text(plan)
     if code != Exit.OK:
         return Played(plan, "refused" if code == Exit.REFUSED else f"exit code {code}")
-    handle = await product.start(user_cluster=situation.user_cluster, limits=LIMITS)
+    if situation.verdict != "replaced":
+        return Played(plan, "planned")
+    handle = await product.start(limits=LIMITS)
     async with asyncio.timeout(WITHIN):
         while True:
             progress = await product.progress(handle)
             if progress.outcome or progress.waiting_for:
                 break
-            await asyncio.sleep(4 * POLL)
+            await asyncio.sleep(2 * POLL)
     if progress.outcome:
         await product.result(handle)
     removed = any(step.name == "remove_member" and not step.error for step in progress.steps)
     return Played(plan, str(progress.outcome or "held"), progress.reason, removed)
+
+
+async def assert_promises_kept(product, situation, played, before):
+    await product.lab.stop_traffic()
+    assert broken_promises(situation, played, before, await product.lab.evidence()) == []
 
 
 def broken_promises(situation, played, before, after):
@@ -119,7 +156,7 @@ def broken_promises(situation, played, before, after):
     since = [seen for seen in since if seen.pod not in situation.also_failed]
     if restarted := judge.restarts(since, situation.failed):
         wrong.append(f"survivors were restarted: {restarted}")
-    if played.verdict == "replaced" and situation.user_cluster == NAMESPACE:
+    if played.verdict == "replaced":
         voters = [member.name for member in after.members if member.started and not member.learner]
         if (
             len(voters) != len(after.members)

@@ -19,15 +19,11 @@ from lab.relay import Relay
 from replace_etcd import __version__
 from tests.nodes.worker_image import worker_image
 from tests.support.admin_shell import AdminShell, commands_of
-from tests.support.backends.real_nodes import real_nodes_backend
-from tests.support.product import replaced, running_product
+from tests.support.backends.real_nodes import ON_REAL_NODES, reset
+from tests.support.product import WITHIN, replaced
 from tests.support.worker_account import Identity
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes", "helm"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("helm")]
 
 WORKERS = "kubectl --namespace replace-etcd"
 LISTEN = """
@@ -62,13 +58,11 @@ UNINSTALL = {
 }
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def product(tmp_path_factory):
-    """A lab with an audit log and no worker, whose Temporal can be reached at the first node."""
-    directory = tmp_path_factory.mktemp("product")
-    backend = real_nodes_backend(directory, audit_log=directory / "audit.log")
-    async with running_product(backend, directory) as running, temporal_on_node(running):
-        yield running
+@pytest_asyncio.fixture(scope="module", loop_scope="session", autouse=True)
+async def temporal(product):
+    """Temporal can be reached at the first node."""
+    async with temporal_on_node(product):
+        yield
 
 
 @pytest.fixture(scope="module")
@@ -82,6 +76,7 @@ async def temporal_on_node(product):
     path = product.directory / "handover"
     with socket.create_server(str(path), family=socket.AF_UNIX) as handover:
         await product.lab.run_on_node("node-1", sys.executable, "-c", LISTEN, node_address(1), str(path))
+        handover.settimeout(WITHIN)
         with handover.accept()[0] as connection:
             _, (descriptor,), _, _ = socket.recv_fds(connection, 1, 1)
     port = product.temporal.address.rpartition(":")[2]
@@ -96,7 +91,8 @@ async def temporal_on_node(product):
 @pytest.mark.parametrize(("way", "shape"), [("Helm", "kamaji"), ("Kustomize", "kcp")])
 async def test_installed_workers_replace_a_member(product, image, tmp_path, way, shape):
     """Kamaji needs a client Pod, a patched Service and a temporary PDB; kcp's PDB has to be found by its selector."""
-    await product.backend.reset(Reset(options={"shape": shape}, images=[image]))
+    await reset(product, Reset(options={"shape": shape}, images=[image]))
+    await product.worker.kill()  # only the installed workers may act
     shell, name = AdminShell(tmp_path, product.lab.kubeconfig), product.backend.shape.stateful_set
 
     async def run(script):

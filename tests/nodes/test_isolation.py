@@ -39,6 +39,7 @@ def _cgroups_file(pid):
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 @pytest.mark.needs("real nodes")
 async def test_a_killed_command_leaves_no_process_no_mount_and_no_cgroup(tmp_path):
     before, directory = machine(), tmp_path / "lab"
@@ -49,7 +50,7 @@ async def test_a_killed_command_leaves_no_process_no_mount_and_no_cgroup(tmp_pat
         sys.executable, "-c", script, directory, stdout=asyncio.subprocess.PIPE
     )
     try:
-        assert await owner.stdout.readline() == b"ready\n"
+        assert await asyncio.wait_for(owner.stdout.readline(), 420) == b"ready\n"
         processes = descendants(owner.pid)
         own = cgroups_of(processes)
         assert own

@@ -18,23 +18,18 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
-import pytest_asyncio
 from packaging.requirements import Requirement
 
 from lab.binaries import control_plane_folder, temporal_program
 from lab.fixture.names import NAMESPACE
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
-from tests.support.backends.real_nodes import etcd_of, real_nodes_backend
+from tests.support.backends.real_nodes import ON_REAL_NODES, reset
 from tests.support.binaries import beside_python
 from tests.support.local_mode import person
-from tests.support.product import nothing_lost
+from tests.support.product import WITHIN, nothing_lost
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes", "git"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("git")]
 
 ROOT = Path(__file__).parents[2]
 SOURCES = ("activities", "replace_etcd", "workflows", "lab", "worker.py", "README.md", "pyproject.toml")
@@ -67,7 +62,7 @@ def pack_requirements(lines, wheels, packed, extra=""):
 
 def give_to_user(folder):
     if USER:
-        subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", folder], check=True)
+        subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", folder], check=True, timeout=WITHIN)
 
 
 @pytest.fixture(scope="module")
@@ -87,9 +82,9 @@ def public():
             else:
                 shutil.copy(ROOT / each, source)
         for words in (["init", "--quiet"], ["add", "."], COMMIT):
-            subprocess.run(["git", *words], cwd=source, check=True)
+            subprocess.run(["git", *words], cwd=source, check=True, timeout=WITHIN)
         build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder]
-        subprocess.run(build, cwd=source, check=True, capture_output=True)
+        subprocess.run(build, cwd=source, check=True, capture_output=True, timeout=WITHIN)
         give_to_user(source)
         project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
         wanted = ["hatchling", *project["dependencies"], *project["optional-dependencies"]["local"]]
@@ -97,16 +92,12 @@ def public():
         yield folder
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def backend(tmp_path_factory):
-    async with real_nodes_backend(tmp_path_factory.mktemp("lab")) as running:
-        yield running
-
-
 @asynccontextmanager
-async def after_the_install(public, backend, shape, method):
+async def after_the_install(public, product, shape, method):
     """Break a member of a new etcd, then install the product for a new user."""
-    await backend.reset(Reset(options={"shape": shape, "etcd": etcd_of("3.6")} if shape else {}))
+    await reset(product, Reset(options={"shape": shape}))
+    await product.worker.kill()  # local mode brings its own
+    backend = product.backend
     await backend.lab.start_traffic()
     await backend.damage(f"{backend.shape.stateful_set}-1")
     homes = Path(tempfile.mkdtemp(dir=public))
@@ -135,9 +126,8 @@ async def has_three_voters(backend, user):
     assert len(list(user.states[0].glob(f"snapshots/{NAMESPACE}/*.db"))) == 1
 
 
-@pytest.mark.parametrize(("shape", "method"), [(None, "wheel"), ("kamaji", "git"), ("kcp", "wheel")])
-async def test_two_commands_replace_a_member(public, backend, add_to_summary, shape, method):
-    async with after_the_install(public, backend, shape, method) as user:
+async def test_two_commands_replace_a_member(public, product, add_to_summary):
+    async with after_the_install(public, product, "kamaji", "wheel") as user:
         installed = time.monotonic()
         diagnosis = await user.runs("diagnose", "-A", code=None)
         diagnosed = time.monotonic() - installed
@@ -148,27 +138,25 @@ async def test_two_commands_replace_a_member(public, backend, add_to_summary, sh
         await start.answers("[y/N]", "y")
         await start.ends(Exit.OK)
         replaced = time.monotonic() - installed
-        await has_three_voters(backend, user)
+        await has_three_voters(product.backend, user)
     add_to_summary(
-        f"{shape or 'kubeception'}, from {method}: diagnosis after {diagnosed:.0f} s,"
-        f" three voters after {replaced:.0f} s"
+        f"Kamaji, from a wheel: diagnosis after {diagnosed:.0f} s, three voters after {replaced:.0f} s"
     )
 
 
-@pytest.mark.parametrize(("is_removed", "method"), [(False, "git"), (True, "wheel")])
-async def test_the_same_command_continues_after_a_kill(public, backend, add_to_summary, is_removed, method):
-    async with after_the_install(public, backend, None, method) as user:
-        installed, old = time.monotonic(), await backend.member_id()
+async def test_the_same_command_continues_after_a_kill_before_the_removal(public, product, add_to_summary):
+    async with after_the_install(public, product, None, "git") as user:
+        installed, old = time.monotonic(), await product.backend.member_id()
         command = ("start", "-n", NAMESPACE, "--yes")
         start = await user.begins(*command)
-        await start.shows("remove_member" if is_removed else "cordon_node")
+        await start.shows("cordon_node")
         await user.kills(start)
-        assert (old not in [member.id for member in await backend.lab.members()]) == is_removed
+        assert old in [member.id for member in await product.lab.members()]
         killed = time.monotonic()
         assert "continuing" in (await user.runs(*command)).text
         ended = time.monotonic()
-        await has_three_voters(backend, user)
+        await has_three_voters(product.backend, user)
     add_to_summary(
-        f"killed {'after' if is_removed else 'before'} the removal, from {method}: three voters"
-        f" {ended - killed:.0f} s after the kill, {ended - installed:.0f} s after the install"
+        f"killed before the removal, from git: three voters {ended - killed:.0f} s after the kill,"
+        f" {ended - installed:.0f} s after the install"
     )

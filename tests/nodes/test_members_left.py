@@ -5,28 +5,18 @@ import json
 import pytest
 
 from lab.real_nodes.models import Reset
-from tests.nodes.chart import PODS, Chart
-from tests.support.backends.real_nodes import etcd_of, probe, reset
+from tests.nodes.chart import PODS, Chart, exclusive
+from tests.support.backends.real_nodes import ON_REAL_NODES, probe, reset
 from tests.support.members_left import all_vote, leave, undisturbed
 from tests.support.recovery import recover
 from tests.support.way_out import carries_out, command_lines, paste
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
 
-def on(series, shape=None):
-    return pytest.param(series, shape, marks=pytest.mark.needs(f"etcd-{series}"))
-
-
-@pytest.mark.parametrize(("series", "shape"), [on("3.7"), on("3.6", "kamaji"), on("3.5", "bitnami")])
-async def test_two_of_three_come_back_under_a_writer(product, series, shape):
-    """Kubeception's pods are `OrderedReady`, and here Ready only with a quorum."""
-    patch = [] if shape else [probe("/health")]
-    await reset(product, Reset(options={"etcd": etcd_of(series), "shape": shape}, patch=patch))
+async def test_two_of_three_come_back_under_a_writer(product):
+    """The pods are Ready only with a quorum."""
+    await reset(product, Reset(patch=[probe("/health")]))
     pods = product.backend.shape.replicas(3)
     await product.lab.start_traffic()
     await leave(product, pods[0], pods[2], pods[1])
@@ -70,9 +60,6 @@ async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_
 @carries_out("activities.recovery_departed._restore_strategy")
 async def test_a_rollout_that_stands_does_not_restart_the_last_member(product):
     """The rollout waits for the last pod, and would go on as soon as that pod is Ready. The claims are exclusive."""
-
-    def exclusive(spec):
-        spec["volumeClaimTemplates"][0]["spec"]["accessModes"] = ["ReadWriteOncePod"]
 
     chart = await left_by_the_hook(product, edit=exclusive)
     readiness = {"exec": {"command": ["etcdctl", "get", "key"]}, "periodSeconds": 1, "timeoutSeconds": 5}

@@ -2,24 +2,28 @@
 
 import json
 from collections.abc import Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import pytest
-import pytest_asyncio
 
 from lab import judge
-from lab.fixture.names import NAMESPACE, claim_of, node_of
+from lab.fixture.names import NAMESPACE, claim_of, node_of, volume_of
 from lab.fixture.user_cluster import IMAGE
 from lab.real_nodes.models import Image, Reset
-from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, reset, setting
+from tests.support.backends.real_nodes import (
+    CONTAINER,
+    FAILED,
+    ON_REAL_NODES,
+    continuing,
+    eventually,
+    reset,
+    setting,
+)
 from tests.support.faults.observations import sightings
 from tests.support.way_out import paste
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
 NODE = node_of(FAILED)
 SPEC = "/spec/template/spec"
@@ -155,24 +159,30 @@ OBSTACLES = {
 }
 
 
-class TestOneDamagedMember:
+@asynccontextmanager
+async def one_damaged_member(product):
     """Each obstacle is removed again, so one user cluster serves them all."""
+    async with continuing(product, "obstacles") as is_new:
+        if is_new:
+            await product.backend.damage()
+        yield
 
-    @pytest_asyncio.fixture(scope="class", loop_scope="module", autouse=True)
-    @classmethod
-    async def damaged(cls, product):
-        await begin(product)
-        await product.backend.damage()
 
-    @pytest.mark.parametrize("name", OBSTACLES)
-    async def test_an_obstacle_is_refused_until_it_is_removed(self, product, name):
-        obstacle = OBSTACLES[name]
+@pytest.mark.parametrize("name", OBSTACLES)
+async def test_an_obstacle_is_refused_until_it_is_removed(product, name):
+    obstacle = OBSTACLES[name]
+    async with one_damaged_member(product):
         await obstacle.produce(product)
         check = await refusal(product, obstacle.check, obstacle.words)
-        await (obstacle.repair(product) if obstacle.repair else carry_out(product, check))
-        await until_accepted(product)
+        if obstacle.repair:
+            await obstacle.repair(product)
+        else:
+            await carry_out(product, check)
+            await until_accepted(product)
 
-    async def test_full_quota_admits_the_pod_that_replaces_the_old_pod(self, product):
+
+async def test_full_quota_admits_the_pod_that_replaces_the_old_pod(product):
+    async with one_damaged_member(product):
         count = len(await product.kube.list("pods", NAMESPACE))
         await product.backend.kubectl("create", "quota", "full", f"--hard=pods={count}")
         await refusal(product, "admission of the utility Pod", "exceeded quota: full")
@@ -184,6 +194,7 @@ class TestOneDamagedMember:
 async def test_a_terminating_claim_is_left_only_after_its_member_is_removed(product):
     await begin(product)
     await product.backend.damage()
+    await product.kube.delete("persistentvolumes", volume_of("spare-node-4"))
     old, volume = await product.backend.member_id(), await product.backend.volume()
     await product.backend.kubectl("delete", "persistentvolumeclaim", claim_of(FAILED), "--wait=false")
     await carry_out(product, await refusal(product, "volume of the new pod", "is being deleted"))

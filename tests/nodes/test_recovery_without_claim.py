@@ -1,28 +1,20 @@
 """A lost quorum is recovered where the data is on a hostPath or in an emptyDir, on real kubelets."""
 
 import pytest
-import pytest_asyncio
 
 from lab.fixture.names import DATA_DIRECTORY, NAMESPACE
 from tests.nodes.lost_quorum import cluster, recovered, restart
-from tests.support.backends.real_nodes import eventually, probe, product_on_real_nodes, setting
+from tests.support.backends.real_nodes import ON_REAL_NODES, eventually, probe, setting
 from tests.support.recovery import approve, next_question, recover, start_recovery, workloads
 from tests.support.way_out import carries_out, carry_out
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("ci")]
+IN_ALL = pytest.mark.tier("all")
 
 HOST_PATH = {"hostPath": {"path": "/mnt/etcd", "type": "DirectoryOrCreate"}}
 EMPTY_DIR = {"emptyDir": {}}
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def product(tmp_path_factory):
-    async with product_on_real_nodes(tmp_path_factory.mktemp("product"), spare_nodes=1) as running:
-        yield running
+SHORT_GRACE_PERIOD = setting("/spec/template/spec/terminationGracePeriodSeconds", 3)
+"""A member that hangs uses all of its grace period."""
 
 
 async def cluster_on(product, source, *patch, **options):
@@ -44,6 +36,7 @@ async def identities(product, pods):
     return [(pod["metadata"]["uid"], pod["spec"]) for pod in found]
 
 
+@IN_ALL
 async def test_host_path(product):
     pods, before = await cluster_on(product, HOST_PATH)
     nodes = [spec["nodeName"] for _, spec in await identities(product, pods)]
@@ -53,22 +46,11 @@ async def test_host_path(product):
     assert [spec["nodeName"] for _, spec in await identities(product, pods)] == nodes
 
 
-@pytest.mark.parametrize("source", [EMPTY_DIR, {"emptyDir": {"medium": "Memory"}}], ids=["disk", "memory"])
-async def test_empty_dir_is_recovered_and_undone_in_the_same_pods(product, source):
-    pods, before = await cluster_on(product, source)
-    same = await identities(product, pods)
-    await damage(product, *pods[:2])
-    await restart(product, pods[2])
-    await recovered(product, before)
-    assert await identities(product, pods) == same
-
-    assert (await recover(product, "kube-etcd", action="undo")).outcome == "recovered"
-    await product.backend.until_waiting("CrashLoopBackOff", pods[0])
-    assert await identities(product, pods) == same
-
-
+@IN_ALL
 async def test_two_deleted_pods_have_formed_an_empty_cluster(product):
-    pods, before = await cluster_on(product, EMPTY_DIR, pod_management="OrderedReady")
+    pods, before = await cluster_on(
+        product, {"emptyDir": {"medium": "Memory"}}, SHORT_GRACE_PERIOD, pod_management="OrderedReady"
+    )
     await product.lab.stop_traffic()
     await damage(product, pods[2], fault="hang")
     await product.backend.kubectl("delete", "pod", *pods[:2], "--grace-period=1")
@@ -77,8 +59,9 @@ async def test_two_deleted_pods_have_formed_an_empty_cluster(product):
     assert result.plan.recovery.source.name == pods[2]
 
 
-async def test_failure_before_the_switch_starts_etcd_again_in_the_same_pods(product):
-    pods, before = await cluster_on(product, EMPTY_DIR)
+async def test_empty_dir_is_rolled_back_recovered_and_undone_in_the_same_pods(product):
+    """The first run finds newer data than its plan knew, because the quorum has come back for a moment."""
+    pods, before = await cluster_on(product, EMPTY_DIR, SHORT_GRACE_PERIOD)
     same = await identities(product, pods)
     await product.lab.stop_traffic()
     await damage(product, pods[0])
@@ -103,7 +86,18 @@ async def test_failure_before_the_switch_starts_etcd_again_in_the_same_pods(prod
         lambda: product.backend.etcdctl("get", "late", member=pods[2]), "a read"
     )
 
+    await eventually(lambda: product.backend.etcdctl("get", "late", member=pods[1]), "the second member")
+    await damage(product, pods[1])
+    await recovered(product, before, missing=0)
+    assert "write" in await product.backend.etcdctl("get", "late")
+    assert await identities(product, pods) == same
 
+    assert (await recover(product, "kube-etcd", action="undo")).outcome == "recovered"
+    await product.backend.until_waiting("CrashLoopBackOff", pods[0])
+    assert await identities(product, pods) == same
+
+
+@IN_ALL
 async def test_size_limit_that_would_evict_the_pods_stops_the_recovery(product):
     pods, before = await cluster_on(product, {"emptyDir": {"sizeLimit": "200Mi"}})
     same = await identities(product, pods)
@@ -113,6 +107,7 @@ async def test_size_limit_that_would_evict_the_pods_stops_the_recovery(product):
     assert (await workloads(product), await identities(product, pods)) == (before, same)
 
 
+@IN_ALL
 @carries_out("recovery.target._check_empty_dirs")
 async def test_rollout_that_would_delete_the_recovered_pods_is_stopped_first(product, tmp_path):
     pods, _ = await cluster_on(product, EMPTY_DIR, pod_management="OrderedReady")
@@ -124,8 +119,8 @@ async def test_rollout_that_would_delete_the_recovered_pods_is_stopped_first(pro
     await recovered(product, await workloads(product))
 
 
+@IN_ALL
 async def test_empty_dir_on_a_node_that_is_gone_for_good(product):
-    """The last test of this file: the node stays off."""
     pods, before = await cluster_on(product, EMPTY_DIR)
     node = (await product.backend.pod(pods[1]))["spec"]["nodeName"]
     await damage(product, pods[0])

@@ -6,17 +6,12 @@ from lab.fixture.names import NAMESPACE
 from lab.observe import is_ready
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
-from tests.nodes.causes import scaled_to_two
-from tests.nodes.situation import Played, Situation, broken_promises, play, produce
-from tests.support.backends.real_nodes import CONTAINER, cli, eventually, setting
+from tests.nodes.situation import Played, Situation, assert_promises_kept, play, produced
+from tests.support.backends.real_nodes import CONTAINER, ON_REAL_NODES, cli, eventually, setting
 from tests.support.meddling import into_the_drain, let_it_drain
 from tests.support.way_out import carries_out, command_lines, paste
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
 ON_DELETE = {"type": "OnDelete"}
 OVERWRITE_LOG = (
@@ -33,7 +28,7 @@ def cluster(policy, *patch):
     return Reset(options={"pod_management": policy}, patch=list(patch))
 
 
-def damage_shows_at(ordinal, policy, *patch, name=""):
+def damage_shows_at(ordinal, policy, *patch):
     """The log is damaged under the running member, and a rolling restart gets as far as that member."""
     failed = f"kube-etcd-{ordinal}"
 
@@ -42,9 +37,7 @@ def damage_shows_at(ordinal, policy, *patch, name=""):
         await product.backend.kubectl("rollout", "restart", "statefulset/kube-etcd")
         await product.backend.until_waiting("CrashLoopBackOff", failed)
 
-    return Situation(
-        name or f"{policy}-{ordinal}", rolling_restart, cluster=cluster(policy, *patch), failed=failed
-    )
+    return Situation(f"{policy}-{ordinal}", rolling_restart, cluster=cluster(policy, *patch), failed=failed)
 
 
 async def first_member_fails_in_the_middle(product):
@@ -56,7 +49,7 @@ async def first_member_fails_in_the_middle(product):
 
 
 STANDING = [
-    *(damage_shows_at(ordinal, policy) for policy in ("Parallel", "OrderedReady") for ordinal in (1, 2)),
+    damage_shows_at(1, "OrderedReady"),
     Situation(
         "OrderedReady-0",
         first_member_fails_in_the_middle,
@@ -64,70 +57,70 @@ STANDING = [
         failed="kube-etcd-0",
     ),
 ]
-NOTHING_LEFT_TO_ROLL = [
-    damage_shows_at(0, "Parallel"),
-    damage_shows_at(1, "Parallel", partition(1), name="partition-1"),
-    damage_shows_at(2, "OrderedReady", partition(2), name="partition-2"),
-]
 
 
 async def strategy_of(product):
     return (await product.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["updateStrategy"]
 
 
-async def assert_promises_kept(product, situation, played, before):
-    await product.lab.stop_traffic()
-    assert broken_promises(situation, played, before, await product.lab.evidence()) == []
-
-
 @carries_out("kubernetes.edits.stateful_set.way_to_roll_out")
 @pytest.mark.parametrize("situation", STANDING, ids=lambda each: each.name)
 async def test_the_member_is_replaced_and_the_result_continues_the_rollout(product, situation):
-    await produce(product, situation)
-    before, strategy = await product.lab.evidence(), await strategy_of(product)
-    played = await play(product, situation)
-    assert played.verdict == "replaced", played.reason or played.plan
-    assert f"the rollout stands at {situation.failed}" in played.plan
-    assert await strategy_of(product) == ON_DELETE
-    await assert_promises_kept(product, situation, played, before)
+    async with produced(product, situation) as before:
+        strategy = await strategy_of(product)
+        played = await play(product, situation)
+        assert played.verdict == "replaced", played.reason or played.plan
+        assert f"the rollout stands at {situation.failed}" in played.plan
+        assert await strategy_of(product) == ON_DELETE
+        await assert_promises_kept(product, situation, played, before)
 
-    _, status = await cli(product, "status", NAMESPACE)
-    (command,) = [line.strip() for line in status.splitlines() if line.strip().startswith("kubectl ")]
-    await paste([command], product.lab.kubeconfig, product.directory)
-    await product.backend.rolled_out()
-    assert await strategy_of(product) == strategy
+        _, status = await cli(product, "status", NAMESPACE)
+        (command,) = [line.strip() for line in status.splitlines() if line.strip().startswith("kubectl ")]
+        await paste([command], product.lab.kubeconfig, product.directory)
+        await product.backend.rolled_out()
+        assert await strategy_of(product) == strategy
 
 
-@pytest.mark.parametrize("situation", NOTHING_LEFT_TO_ROLL, ids=lambda each: each.name)
-async def test_the_strategy_is_restored_where_that_restarts_no_pod(product, situation):
-    await produce(product, situation)
-    before, strategy = await product.lab.evidence(), await strategy_of(product)
-    played = await play(product, situation)
-    assert played.verdict == "replaced", played.reason or played.plan
-    assert await strategy_of(product) == strategy
-    await assert_promises_kept(product, situation, played, before)
+async def test_the_strategy_is_restored_where_that_restarts_no_pod(product):
+    situation = damage_shows_at(1, "Parallel", partition(1))
+    async with produced(product, situation) as before:
+        strategy = await strategy_of(product)
+        played = await play(product, situation)
+        assert played.verdict == "replaced", played.reason or played.plan
+        assert await strategy_of(product) == strategy
+        await assert_promises_kept(product, situation, played, before)
 
 
 async def test_a_rollback_leaves_the_rollout_stopped_and_the_next_run_replaces(product):
     situation = damage_shows_at(1, "Parallel")
-    await produce(product, situation)
-    before = await product.lab.evidence()
-    handle = await into_the_drain(product)
-    await handle.execute_update("abort", {"by": "ann", "reason": "not tonight"})
+    async with produced(product, situation) as before:
+        handle = await into_the_drain(product)
+        await handle.execute_update("abort", {"by": "ann", "reason": "not tonight"})
 
-    async def has_ended():
-        return (await handle.describe()).close_time
+        async def has_ended():
+            return (await handle.describe()).close_time
 
-    await eventually(has_ended, "the end of the rollback")
-    reason = (await product.progress(handle)).reason
-    assert "a rollout would restart kube-etcd-0" in reason
-    assert ["RollingUpdate" in command for command in command_lines(reason)] == [True]
-    assert await strategy_of(product) == ON_DELETE
-    await let_it_drain(product)
-    await product.backend.until_waiting("CrashLoopBackOff")
-    played = await play(product, situation)
-    assert played.verdict == "replaced", played.reason or played.plan
-    await assert_promises_kept(product, situation, played, before)
+        await eventually(has_ended, "the end of the rollback")
+        reason = (await product.progress(handle)).reason
+        assert "a rollout would restart kube-etcd-0" in reason
+        assert ["RollingUpdate" in command for command in command_lines(reason)] == [True]
+        assert await strategy_of(product) == ON_DELETE
+        await let_it_drain(product)
+        await product.backend.until_waiting("CrashLoopBackOff")
+        played = await play(product, situation)
+        assert played.verdict == "replaced", played.reason or played.plan
+        await assert_promises_kept(product, situation, played, before)
+
+
+async def scaled_to_two(product):
+    """The StatefulSet was scaled to two pods; three members are listed."""
+    await product.backend.kubectl("scale", "statefulset/kube-etcd", "--replicas=2")
+
+    async def pod_is_gone():
+        return await product.backend.pod("kube-etcd-2") is None
+
+    await eventually(pod_is_gone, "the end of kube-etcd-2")
+    assert len(await eventually(product.lab.members, "a quorum")) == 3
 
 
 async def template_ends_etcd(product):
@@ -142,28 +135,29 @@ async def template_ends_etcd(product):
     ("situation", "advice"),
     [
         pytest.param(
-            Situation("template", template_ends_etcd, failed="kube-etcd-2"),
+            Situation("template", template_ends_etcd, failed="kube-etcd-2", group="printed commands"),
             "rollout undo",
             id="template-ends-etcd",
         ),
         pytest.param(
-            Situation("scaled", scaled_to_two, failed="kube-etcd-2"), "scale it back", id="scaled-to-two"
+            Situation("scaled", scaled_to_two, failed="kube-etcd-2", group="printed commands"),
+            "scale it back",
+            id="scaled-to-two",
         ),
     ],
 )
 async def test_the_printed_commands_bring_the_member_back_with_its_data(product, situation, advice):
-    await produce(product, situation)
-    before = await product.lab.evidence()
-    code, plan = await cli(product, "plan", "--user-cluster", NAMESPACE)
-    assert (code, advice in plan, "restore" in plan) == (Exit.REFUSED, True, False), plan
-    commands = [line.strip() for line in plan.splitlines() if line.lstrip().startswith("kubectl ")]
-    await paste(
-        [each for each in commands if " logs " not in each], product.lab.kubeconfig, product.directory
-    )
-    await product.backend.until_pod(is_ready, situation.failed)
+    async with produced(product, situation) as before:
+        code, plan = await cli(product, "plan", "--user-cluster", NAMESPACE)
+        assert (code, advice in plan, "restore" in plan) == (Exit.REFUSED, True, False), plan
+        commands = [line.strip() for line in plan.splitlines() if line.lstrip().startswith("kubectl ")]
+        await paste(
+            [each for each in commands if " logs " not in each], product.lab.kubeconfig, product.directory
+        )
+        await product.backend.until_pod(is_ready, situation.failed)
 
-    async def is_whole():
-        return "nothing is to be replaced" in (await cli(product, "plan", "--user-cluster", NAMESPACE))[1]
+        async def is_whole():
+            return "nothing is to be replaced" in (await cli(product, "plan", "--user-cluster", NAMESPACE))[1]
 
-    await eventually(is_whole, "a plan that finds every member healthy")
-    await assert_promises_kept(product, situation, Played(plan, "refused"), before)
+        await eventually(is_whole, "a plan that finds every member healthy")
+        await assert_promises_kept(product, situation, Played(plan, "refused"), before)

@@ -2,12 +2,24 @@
 
 import pytest
 
-from tests.nodes import causes, failures
-from tests.nodes.situation import broken_promises, play, produce
+from lab.fixture.names import NAMESPACE
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.result import Outcome
+from tests.nodes.failures import CURED, SITUATIONS
+from tests.nodes.situation import (
+    Situation,
+    assert_promises_kept,
+    plan_of,
+    play,
+    produced,
+    until_nothing_is_to_be_replaced,
+)
+from tests.support.backends.real_nodes import FAILED, ON_REAL_NODES, eventually
+from tests.support.other_objects import named
+from tests.support.records import record
+from tests.support.way_out import carries_out, carry_out
 
-pytestmark = [pytest.mark.needs("real nodes"), pytest.mark.asyncio(loop_scope="module")]
-
-SITUATIONS = [*causes.SITUATIONS, *failures.SITUATIONS]
+pytestmark = ON_REAL_NODES
 
 
 @pytest.fixture(scope="module")
@@ -22,13 +34,44 @@ def table(add_to_summary):
 @pytest.mark.parametrize("situation", [each.parameter() for each in SITUATIONS])
 async def test_situation_gets_the_expected_verdict(product, table, situation):
     table.append((situation.name, "error", "the test ended before the verdict"))
-    await produce(product, situation)
-    before = await product.lab.evidence()
-    played = await play(product, situation)
-    after_removal = " after the removal" if played.removed and played.verdict != "replaced" else ""
-    table[-1] = (situation.name, played.verdict + after_removal, played.sentence)
-    await product.lab.stop_traffic()
-    assert broken_promises(situation, played, before, await product.lab.evidence()) == []
-    assert situation.verdict in (None, played.verdict), played.reason or played.plan
-    assert [words for words in situation.says if words not in played.plan] == [], played.plan
-    assert [words for words in situation.never_says if words in played.plan] == [], played.plan
+    async with produced(product, situation) as before:
+        played = await play(product, situation)
+        after_removal = " after the removal" if played.removed and played.verdict != "replaced" else ""
+        table[-1] = (situation.name, played.verdict + after_removal, played.sentence)
+        await assert_promises_kept(product, situation, played, before)
+        assert played.verdict == situation.verdict, played.reason or played.plan
+        assert [words for words in situation.says if words not in played.plan] == [], played.plan
+        assert [words for words in situation.never_says if words in played.plan] == [], played.plan
+
+
+@pytest.mark.tier("all")
+@carries_out("preflight.members.failed_member._nothing_to_replace")
+async def test_the_record_of_an_interrupted_run_is_closed_once_the_hung_member_has_recovered(product):
+    situation = Situation("hangs", lambda product: product.backend.damage(fault="hang"), "planned")
+    async with produced(product, situation) as before:
+        played = await play(product, situation)
+        assert played.verdict == "planned", played.plan
+        assert [words for words in (f"{FAILED} hangs", CURED) if words not in played.plan] == [], played.plan
+        target = (await plan_of(product)).target
+        left = record(
+            Phase.PROTECTING,
+            target=target,
+            member_id=target.member_id,
+            backup=None,
+            outcome=Outcome.INTERRUPTED,
+        )
+        await product.kube.create(
+            "configmaps", named("kube-etcd-replacement") | {"data": left.to_data()}, NAMESPACE
+        )
+        await product.lab.signal_member(FAILED, "cont")
+        await eventually(
+            lambda: product.backend.etcdctl("get", "key", "--write-out=json", member=FAILED),
+            "the member to recover",
+        )
+        address = product.temporal.address
+        check, kubeconfig = "exactly one failed member", product.lab.kubeconfig
+        await carry_out(
+            await plan_of(product), check, kubeconfig, product.directory, TEMPORAL_ADDRESS=address
+        )
+        await until_nothing_is_to_be_replaced(product)
+        await assert_promises_kept(product, situation, played, before)

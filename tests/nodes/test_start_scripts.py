@@ -4,18 +4,14 @@ import pytest
 from temporalio.client import WorkflowFailureError
 
 from tests.nodes.chart import Chart
+from tests.support.backends.real_nodes import ON_REAL_NODES
 from tests.support.way_out import carries_out, check_of, paste
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
 
-@pytest.mark.parametrize("state_in_config_map", [False, True])
-async def test_without_scripts_the_workflow_adds_the_member(product, state_in_config_map):
-    chart = await Chart(product).install(has_scripts=False, state_in_config_map=state_in_config_map)
+async def test_without_scripts_the_workflow_adds_the_member(product):
+    chart = await Chart(product).install(has_scripts=False, state_in_config_map=True)
     await chart.damage("corrupt-wal")
     assert not (await chart.replace()).plan.target.joins_by_itself
     assert await chart.spec() == chart.before

@@ -4,7 +4,6 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
-import pytest_asyncio
 import temporalio.client
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import ActivityInboundInterceptor, Interceptor
@@ -19,8 +18,8 @@ from tests.nodes.situation import LIMITS
 from tests.support.backends.real_nodes import (
     CONTAINER,
     FAILED,
+    ON_REAL_NODES,
     eventually,
-    product_on_real_nodes,
     reset,
     setting,
 )
@@ -29,11 +28,8 @@ from tests.support.product import as_before, nothing_lost, replaced
 from tests.support.way_out import carries_out, check_of, paste
 from worker import working
 
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.needs("real nodes"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("ci")]
+IN_ALL = pytest.mark.tier("all")
 
 PATH = "/mnt/etcd"
 POD = "/spec/template/spec"
@@ -41,12 +37,6 @@ HOST_PATH = {"hostPath": {"path": PATH, "type": "DirectoryOrCreate"}}
 EMPTY_DIR = {"emptyDir": {}}
 BOTH = pytest.mark.parametrize("source", [HOST_PATH, EMPTY_DIR], ids=["hostPath", "emptyDir"])
 NODES = nodes(4)
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def product(tmp_path_factory):
-    async with product_on_real_nodes(tmp_path_factory.mktemp("product"), spare_nodes=1) as running:
-        yield running
 
 
 async def cluster_on(product, source, *operations):
@@ -167,6 +157,7 @@ async def test_rollback_leaves_the_failed_pod_and_the_next_run_replaces_it_on_it
     assert result.snapshot is not None
 
 
+@IN_ALL
 @BOTH
 async def test_run_that_was_terminated_after_the_removal_is_finished_by_hand(product, source, tmp_path):
     await cluster_on(product, source)
@@ -183,15 +174,12 @@ async def test_run_that_was_terminated_after_the_removal_is_finished_by_hand(pro
     await stays_where_it_was(product, old, source)
 
 
-@pytest.mark.parametrize(
-    ("source", "step"),
-    [(HOST_PATH, "recreate_failed_pod"), ({"emptyDir": {"medium": "Memory"}}, "wait_for_voter")],
-    ids=["hostPath", "memory"],
-)
-async def test_run_that_was_terminated_is_resumed_by_the_next_start(product, source, step):
+@IN_ALL
+async def test_terminated_run_is_resumed_when_the_new_member_has_its_data_in_memory(product):
+    source = {"emptyDir": {"medium": "Memory"}}
     await cluster_on(product, source)
     old = await damage(product)
-    async with paused_after(product, step) as (handle, _):
+    async with paused_after(product, "wait_for_voter") as (handle, _):
         await handle.terminate("a test")
     await product.worker.start()
     result = await finished(product, await product.start(limits=LIMITS))
@@ -199,7 +187,8 @@ async def test_run_that_was_terminated_is_resumed_by_the_next_start(product, sou
     await stays_where_it_was(product, old, source)
 
 
-async def test_members_share_a_node_and_a_host_path_with_a_directory_each(product):
+@IN_ALL
+async def test_terminated_run_is_resumed_where_members_share_a_node_and_a_host_path(product):
     await cluster_on(
         product,
         HOST_PATH,
@@ -218,6 +207,9 @@ async def test_members_share_a_node_and_a_host_path_with_a_directory_each(produc
     assert refused.outcome == "refused"
 
     await product.backend.delete_pod("backup", "default")
+    async with paused_after(product, "recreate_failed_pod") as (handle, _):
+        await handle.terminate("a test")
+    await product.worker.start()
     result = await finished(product, await product.start(limits=LIMITS))
     replaced(result, await judgement(product))
     await stays_where_it_was(product, old, HOST_PATH)
@@ -225,6 +217,7 @@ async def test_members_share_a_node_and_a_host_path_with_a_directory_each(produc
         assert await product.lab.run_on_node(NODES[0], "ls", f"{PATH}/{member}/member") == "snap\nwal\n"
 
 
+@IN_ALL
 @carries_out("preflight.storage.pod_volume.check_failed_node")
 async def test_member_of_a_lost_node_is_removed_before_its_pod_moves(product, tmp_path):
     await cluster_on(product, HOST_PATH)

@@ -10,11 +10,13 @@ SHARDS = {
     ),
     3: ("attacks/",),
     4: ("robustness/recovery/",),
+    10: ("robustness/recovery/test_matrix.py::test_every_cell_is_clean[rollback",),
     5: ("robustness/",),
     6: ("nodes/test_recovery.py",),
-    7: ("nodes/test_situations", "nodes/test_volume", "nodes/test_new_pod"),
+    7: ("nodes/test_situations", "nodes/test_volume"),
     8: ("nodes/test_recovery_without_claim", "nodes/test_without_claim", "nodes/test_members_left"),
     11: ("nodes/",),
+    12: ("nodes/test_new_pod", "nodes/test_rollout"),
     9: ("",),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""

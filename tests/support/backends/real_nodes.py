@@ -10,7 +10,10 @@ import os
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+import pytest
 import yaml
+from temporalio.api.taskqueue.v1 import TaskQueue
+from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
 
 from lab import fixture
 from lab.binaries import etcd_assets, etcd_folder
@@ -25,7 +28,13 @@ from tests.support.product import run_cli, running_product
 
 FAILED = "kube-etcd-1"
 WITHIN = 240.0
-POLL = 0.25
+POLL = 0.5
+ON_REAL_NODES = [
+    pytest.mark.needs("real nodes"),
+    pytest.mark.asyncio(loop_scope="session"),
+    pytest.mark.timeout(900),
+]
+"""The marks of a test that uses the lab of tests/nodes."""
 CONTAINER = "/spec/template/spec/containers/0"
 """The path of etcd's container in a JSON patch for the StatefulSet."""
 
@@ -61,6 +70,15 @@ async def eventually(read, what):
     raise AssertionError(f"waited {WITHIN:.0f} s for {what}; last: {last!r}")
 
 
+async def refusal_of(command):
+    """What a kubectl command says when it fails; empty if it succeeds."""
+    try:
+        await command
+    except KubectlError as error:
+        return str(error)
+    return ""
+
+
 class RealNodesBackend(LabBackend):
     """A lab with real kubelets, and methods that change its pods, members, volumes and nodes."""
 
@@ -69,6 +87,8 @@ class RealNodesBackend(LabBackend):
         self.kubectl = Kubectl(self.lab.kubeconfig, NAMESPACE, directory)
         self.options = self._first_options = options
         self._is_fresh = True
+        self.kept_for = ""
+        """The group of tests that may go on with the user cluster as it is; see `continuing`."""
 
     @property
     def etcd(self):
@@ -82,9 +102,9 @@ class RealNodesBackend(LabBackend):
 
     async def reset(self, wanted):
         """Replace the user cluster with a new and healthy one."""
-        if not self._is_fresh or wanted != Reset():
+        is_fresh, self._is_fresh, self.kept_for = self._is_fresh, False, ""
+        if not is_fresh or wanted != Reset():
             await self.lab.reset(wanted)
-        self._is_fresh = False
         self.options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
 
     # Kubernetes
@@ -217,8 +237,8 @@ class RealNodesBackend(LabBackend):
     async def shrink_volume(self, member=FAILED, size="220M"):
         """Move the member's files to a small ext4 without reserved blocks; only within `without_pod`."""
         await self.on_volume(
-            f'truncate -s {size} "$PWD.ext4"; mkfs.ext4 -q -m 0 -b 4096 -d . "$PWD.ext4";'
-            ' mount -o loop "$PWD.ext4" "$PWD"',
+            f'disk=$(mktemp "$PWD.XXXXXX"); truncate -s {size} "$disk"; mkfs.ext4 -q -m 0 -b 4096 -d . "$disk";'
+            ' mount -o loop "$disk" "$PWD"',
             member,
         )
 
@@ -231,7 +251,7 @@ class RealNodesBackend(LabBackend):
 
 
 async def reset(product, wanted=None):
-    """Terminate the replacements that the last situation left running, and create a new, healthy user cluster."""
+    """Terminate the runs that the last test has left, and create a new, healthy user cluster."""
     running = [each async for each in product.client.list_workflows('ExecutionStatus="Running"')]
     if running := [each for each in running if each.workflow_type.startswith(("Replace", "Recover"))]:
         await product.worker.kill()  # or its activities would go on, in the next user cluster
@@ -241,6 +261,23 @@ async def reset(product, wanted=None):
                 await handle.terminate("the next situation begins")
     await product.worker.start()
     await product.backend.reset(wanted or Reset())
+
+    async def pollers():
+        request = DescribeTaskQueueRequest(namespace="default", task_queue=TaskQueue(name="replace-etcd"))
+        return (await product.client.workflow_service.describe_task_queue(request)).pollers
+
+    await eventually(pollers, "a worker, without which the command line starts no run")
+
+
+@asynccontextmanager
+async def continuing(product, group, wanted=None):
+    """Reset, unless the last test belongs to the same group and has passed; yield whether the user cluster is new."""
+    is_new = not group or product.backend.kept_for != group
+    product.backend.kept_for = ""
+    if is_new:
+        await reset(product, wanted)
+    yield is_new
+    product.backend.kept_for = group
 
 
 async def cli(product, *words):
