@@ -1,9 +1,62 @@
-"""Runs `RecoverEtcd` on a `ProductHarness`, and answers its questions."""
+"""Breaks the lab's etcd for a recovery, runs `RecoverEtcd` on a `ProductHarness`, and answers its questions."""
 
 import asyncio
+import base64
+from contextlib import suppress
 
+from lab.client import LabError
+from lab.fixture.names import CONTAINER, DATA_DIRECTORY
 from replace_etcd.models.result import ReplacementResult
 from tests.support.product import NAMESPACE, POLL, WITHIN
+from tests.support.waiting import until
+
+KEPT = "/.replace-etcd-recovery-"
+"""Part of the path of every file that a recovery has restored or set aside."""
+READ_SECONDS = 2.0
+
+
+def _encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+async def write(product, pod, key):
+    """Write a key until etcd acknowledges the write; etcd does not during an election."""
+
+    async def is_acknowledged():
+        with suppress(LabError):
+            body = {"key": _encoded(f"written/{key}"), "value": ""}
+            return "header" in await product.lab.call_etcd(pod, "kv/put", body)
+
+    await until(is_acknowledged, within=120)
+
+
+async def read(product, pod):
+    """Return a member's cluster ID and the keys of `write`, by a linearizable read; None if it does not serve."""
+    with suppress(LabError, TimeoutError):
+        async with asyncio.timeout(READ_SECONDS):
+            body = {"key": _encoded("written/"), "range_end": _encoded("written0")}
+            answer = await product.lab.call_etcd(pod, "kv/range", body)
+        if "header" in answer:
+            keys = [base64.b64decode(each["key"]).decode() for each in answer.get("kvs", [])]
+            return answer["header"]["cluster_id"], frozenset(key.removeprefix("written/") for key in keys)
+    return None
+
+
+async def corrupt(product, pod):
+    """Corrupt the database of a running member, on whichever node it is."""
+    await product.lab.destroy_other(
+        NAMESPACE, pod, container=CONTAINER, directory=DATA_DIRECTORY, fault="corrupt-db"
+    )
+
+
+async def lose_node(product, pod):
+    """Power off the node of a pod, and return the node's name."""
+    node = (await product.kube.get("pods", pod, NAMESPACE))["spec"]["nodeName"]
+    await product.lab.power_off(node)
+    # The node controller would take almost a minute to write this.
+    silent = {"type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown"}
+    await product.kube.patch("nodes", node, {"status": {"conditions": [silent]}}, subresource="status")
+    return node
 
 
 async def start_recovery(product, user_cluster=NAMESPACE, **fields):
