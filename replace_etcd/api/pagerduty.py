@@ -176,11 +176,15 @@ def _secrets(path: Path | None) -> list[str]:
 
 
 def read_secrets(path: Path) -> list[str]:
-    """The signing secrets in a file, one per line; raises ValueError if the file has none."""
+    """The signing secrets in a file, one per line; raises ValueError if the file has none.
+
+    A comment is no secret: anybody could guess its text, and a secret that is commented out is revoked.
+    """
     try:
-        secrets = [line.strip() for line in read_text(path).splitlines() if line.strip()]
+        lines = [line.strip() for line in read_text(path).splitlines()]
     except OSError as error:
         raise ValueError(f"cannot read the PagerDuty secrets in {path}: {error.strerror}") from None
+    secrets = [line for line in lines if line and not line.startswith("#")]
     if not secrets:
         raise ValueError(f"{path} has no PagerDuty secret: write one secret per line")
     return secrets

@@ -20,8 +20,7 @@ from pathlib import Path
 
 import structlog
 
-from replace_etcd.runtime.file_stamp import file_stamp
-from replace_etcd.runtime.text_file import read_text
+from replace_etcd.runtime.text_file import NotText, encoding_of, read_text
 
 PREFIX = "retcd_"  # lets scanners for leaked secrets recognise one
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
@@ -89,30 +88,50 @@ def parse_line(line: str) -> Token:
 
 
 def parse(text: str, path: Path) -> list[Token]:
-    """Parse the token file. Two lines may have the same name, so that a token can be rotated without downtime."""
-    tokens = []
+    """Parse the token file; raises `BadTokens` for its first invalid line."""
+    tokens, problems = _parse_lines(text, path)
+    if problems:
+        raise BadTokens(problems[0])
+    return tokens
+
+
+def _parse_lines(text: str, path: Path) -> tuple[list[Token], list[str]]:
+    """The valid lines' tokens, and what is wrong with the others. During a rotation, two lines have the same name."""
+    tokens, problems = [], []
     for number, line in enumerate(text.splitlines(), start=1):
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         try:
             tokens.append(parse_line(line))
         except BadTokens as error:
-            raise BadTokens(f"{path}, line {number}: {error}") from None
-    return tokens
+            problems.append(f"{path}, line {number}: {error}")
+    return tokens, problems
 
 
 class TokenFile:
-    """The tokens of a file, which is read again when it changes.
+    """The tokens that a file has now.
 
-    If the changed file is invalid, the previous tokens stay valid, so that a typing error locks nobody out during an
-    incident. `problem` has the error until the file is corrected.
+    The file is read for each request, because its size and time do not show every change, and nothing of an earlier
+    read stays valid. An invalid line locks out only its own token. `problem` says what is wrong with the file.
     """
 
     def __init__(self, path: Path) -> None:
+        """Raises `BadTokens` if the file has no valid token."""
         self._path = path
-        self._stamp = file_stamp(path)
-        self._tokens = _read(path)
-        self.problem: str | None = None
+        self._is_pipe = (
+            os.path.exists(path) and path.is_fifo()
+        )  # as with `<(command)`; it can be read only once
+        self._tokens, problem = _read(path)
+        if not self._tokens:
+            raise BadTokens(problem)
+        self._reported: str | None = None
+        self._report(problem)
+
+    @property
+    def problem(self) -> str | None:
+        """What is wrong with the file now; None if nothing is."""
+        self._reload()
+        return self._reported
 
     def find(self, secret: str) -> Token | None:
         """The entry for a secret, or None; the comparison takes the same time for every secret."""
@@ -130,30 +149,40 @@ class TokenFile:
         return [token for token in self._tokens if token.name == name]
 
     def _reload(self) -> None:
-        stamp = file_stamp(self._path)
-        if stamp == self._stamp:
-            return
-        self._stamp = stamp
-        try:
-            self._tokens = _read(self._path)
-        except BadTokens as error:
-            self.problem = f"{error}; the previous tokens stay valid"
-            structlog.get_logger().error("the changed file of tokens is invalid", reason=self.problem)
-        else:
-            self.problem = None
+        if not self._is_pipe:
+            self._tokens, problem = _read(self._path)
+            self._report(problem)
+
+    def _report(self, problem: str | None) -> None:
+        if problem and problem != self._reported:
+            structlog.get_logger().error(
+                "the file of tokens is invalid", reason=problem, valid_tokens=len(self._tokens)
+            )
+        self._reported = problem
 
 
-def _read(path: Path) -> list[Token]:
+def _read(path: Path) -> tuple[list[Token], str | None]:
+    """The valid tokens of the file, and its first problem."""
     way_out = (
         "set REPLACE_ETCD_API_TOKENS_FILE, and add a token with: replace-etcd api token NAME --role read"
     )
     try:
-        tokens = parse(read_text(path), path)
+        text, encoding_problem = _text_of(path)
     except OSError as error:
-        raise BadTokens(f"cannot read the tokens in {path}: {error.strerror}; {way_out}") from None
+        return [], f"cannot read the tokens in {path}: {error.strerror}; {way_out}"
+    tokens, problems = _parse_lines(text, path)
     if not tokens:
-        raise BadTokens(f"{path} has no token; {way_out}")
-    return tokens
+        problems.append(f"{path} has no token; {way_out}")
+    return tokens, encoding_problem or next(iter(problems), None)
+
+
+def _text_of(path: Path) -> tuple[str, str | None]:
+    """The file's text, and what is wrong with its encoding. A valid line is ASCII, so no other line can spoil it."""
+    try:
+        return read_text(path), None
+    except NotText as error:
+        content = path.read_bytes()
+        return content.decode(encoding_of(content), errors="replace"), f"{path}: {error.strerror}"
 
 
 def add(path: Path, token: Token) -> None:

@@ -173,13 +173,11 @@ class TestAuthentication:
             assert (await http.get("/v1/replacements")).status_code == 401
             tokens.add(apis.tokens_file, kept)
             assert (await http.get("/v1/replacements")).status_code == 200
-            apis.tokens_file.write_text(
-                f"{kept.line}\nann start\n"
-            )  # an invalid line: the previous tokens stay valid
+            apis.tokens_file.write_text(f"{kept.line}\nann start\n")
             assert (await http.get("/v1/replacements")).status_code == 200
-            assert (await api.get("/v1/replacements")).status_code == 200
+            assert (await api.get("/v1/replacements")).status_code == 401, "its line is gone"
             assert "line 2" in (await http.get("/readyz")).json()["tokens"]
-            apis.tokens_file.write_text("# withdrawn\n" + tokens.new_token("x", ["read"])[1].line)
+            apis.tokens_file.write_text("")
             assert (await http.get("/v1/replacements")).status_code == 401
 
 
