@@ -6,6 +6,8 @@ below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from importlib import import_module
@@ -14,7 +16,7 @@ from typing import Annotated, Any, NamedTuple
 import typer
 from typer.core import TyperCommand
 
-from replace_etcd.cli import invocation
+from replace_etcd.cli import invocation, kubectl_completion
 from replace_etcd.cli.render.help import App, PlainGroup, Row
 from replace_etcd.runtime.process import run_and_exit
 
@@ -102,7 +104,10 @@ class _LazyGroup(PlainGroup):
         return super().main(args, prog_name, *more, **rest)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, _with_command_first(args))
+        args = _with_command_first(args)
+        if args and not ctx.resilient_parsing:
+            _handle_completion_option(args[0])
+        return super().parse_args(ctx, args)
 
     def command_rows(self) -> list[tuple[str, Row]]:
         return [
@@ -118,6 +123,17 @@ class _LazyGroup(PlainGroup):
             return super().shell_complete(ctx, incomplete)
         finally:
             ctx.command = self
+
+
+def _handle_completion_option(option: str) -> None:
+    """Take over Typer's options for the plugin: Typer would register its completion for `kubectl` itself."""
+    if option == "--install-completion":
+        is_clean = kubectl_completion.remove_old_completion()  # it has replaced that of `replace-etcd`, too
+        if invocation.is_kubectl():
+            raise typer.Exit(0 if kubectl_completion.install() and is_clean else 1)
+    elif option == "--show-completion" and invocation.is_kubectl():
+        typer.echo(kubectl_completion.EXPLANATION)
+        raise typer.Exit
 
 
 def _with_command_first(words: list[str]) -> list[str]:
@@ -176,6 +192,14 @@ def main() -> None:
 
 def kubectl_main() -> None:
     """The entry point of the script `kubectl-replace_etcd`, which kubectl runs for `kubectl replace-etcd`."""
-    run_and_exit(
-        partial(kubectl_app, prog_name=invocation.KUBECTL, complete_var="_KUBECTL_REPLACE_ETCD_COMPLETE")
-    )
+    variable = kubectl_completion.VARIABLE
+    if os.environ.get(variable, "").startswith("source_"):  # Typer's other way to print its script
+        del os.environ[variable]
+        sys.argv[1:] = ["--show-completion"]
+    run_and_exit(partial(kubectl_app, prog_name=invocation.KUBECTL, complete_var=variable))
+
+
+def kubectl_complete_main() -> None:
+    """The entry point of the script `kubectl_complete-replace_etcd`, which kubectl runs to complete a word."""
+    program = partial(kubectl_app, prog_name=invocation.KUBECTL)
+    run_and_exit(partial(kubectl_completion.complete, program, sys.argv[1:]))
