@@ -68,7 +68,8 @@ def test_a_test_that_swallows_the_refusal_still_fails(tmp_path: Path) -> None:
         capture_output=True,
         text=True,
         check=False,
-        env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        timeout=120,
+        env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""},
     )
     assert "1 failed, 1 passed" in run.stdout, run.stdout + run.stderr
     assert "Failed: socket.connect leaves this machine: 192.0.2.1" in run.stdout

@@ -54,7 +54,7 @@ async def attempts(*command: str) -> list[str]:
             stderr=subprocess.STDOUT,
         )
         try:
-            out, _ = await process.communicate()
+            out, _ = await asyncio.wait_for(process.communicate(), 120)
         finally:
             if process.returncode is None:
                 process.kill()  # and the kernel ends everything in its namespaces

@@ -12,6 +12,7 @@ IMPORTS = "import worker, replace_etcd.api.server, replace_etcd.monitoring.trace
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 def test_the_image_knows_its_version_and_has_the_command(tmp_path: Path) -> None:
     image = dockerfile.build(tmp_path)
     assert image.run(f"python -c '{IMPORTS}; {OF_DOCTOR}'") == f"{__version__}\n"

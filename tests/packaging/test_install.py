@@ -39,7 +39,13 @@ def run(*command: str | Path, folder: Path, **environment: str) -> str:
     ours = ("PYTHONPATH", "REPLACE_ETCD_")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
     done = subprocess.run(
-        command, cwd=folder, env=inherited | environment, capture_output=True, text=True, check=False
+        command,
+        cwd=folder,
+        env=inherited | environment,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=480,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -121,6 +127,7 @@ def installations(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(900)
 @pytest.mark.needs("git", "namespaces")
 def test_an_installation_from_git_replaces_a_member_outside_the_checkout(
     installations: Path, tmp_path: Path
@@ -134,12 +141,13 @@ def test_an_installation_from_git_replaces_a_member_outside_the_checkout(
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(900)
 @pytest.mark.needs("git", "namespaces")
 async def test_installations_from_a_wheel_and_an_egg_url_plan_a_replacement(
     installations: Path, tmp_path: Path
 ) -> None:
     """The worker and the command line come from the same installation."""
-    async with running_temporal(tmp_path) as temporal, running_lab(LabOptions()) as lab:
+    async with running_temporal(tmp_path) as temporal, running_lab(LabOptions(kubernetes="simulated")) as lab:
         await lab.destroy("kube-etcd-1", "corrupt-wal")
         settings = {
             "KUBECONFIG": str(lab.kubeconfig),

@@ -108,7 +108,7 @@ def test_the_chart_follows_its_values() -> None:
         "--set",
         values,
     ]
-    text = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    text = subprocess.run(command, capture_output=True, text=True, check=True, timeout=120).stdout
     found = {(one["kind"], one["metadata"]["name"]): one for one in yaml.safe_load_all(text) if one}
     assert ("Deployment", "replace-etcd-api") in found
     assert ("ClusterRole", "replace-etcd-nodes") in found
@@ -131,6 +131,7 @@ def cluster(tmp_path: Path) -> Iterator[AdminShell]:
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl")
 def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: AdminShell) -> None:
     account, *_ = commands_of("A process")
@@ -142,10 +143,9 @@ def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: Adm
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl")
-@pytest.mark.parametrize(
-    "way", ["Kustomize", pytest.param("Helm", marks=[pytest.mark.tier("ci"), pytest.mark.needs("helm")])]
-)
+@pytest.mark.parametrize("way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm"))])
 def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way: str) -> None:
     (commands,) = commands_of(way)
     cluster.run(commands)
@@ -171,6 +171,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl", "helm")
 def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> None:
     with_helm, beside_kustomize = commands_of("GKE on-prem")

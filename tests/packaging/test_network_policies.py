@@ -20,7 +20,7 @@ METRICS = 9090
 @pytest.mark.needs("namespaces", "iptables")
 def test_pods_reach_their_dependencies_and_unrelated_pods_cannot_reach_them() -> None:
     command = [*asyncio.run(isolation()), sys.executable, "-m", "tests.support.network_policies"]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 0, done.stderr
     reached = json.loads(done.stdout)
     assert {PROBES, METRICS} <= set(reached.pop("node to worker"))

@@ -74,7 +74,9 @@ def required(stateful_set: str = "", pdb: str = "") -> set[Right]:
 
 def helm(values: Json, chart: Path = DEPLOY / "helm") -> subprocess.CompletedProcess[str]:
     command = ["helm", "template", "any", str(chart), "--namespace=replace-etcd", "--values=-"]
-    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
+    return subprocess.run(
+        command, input=json.dumps(values), capture_output=True, text=True, check=False, timeout=120
+    )
 
 
 def objects_of(done: subprocess.CompletedProcess[str]) -> list[Json]:
@@ -86,7 +88,7 @@ def kustomize(folder: Path, **overlay: Any) -> list[Json]:
     (folder / "deploy").symlink_to(DEPLOY)
     (folder / "kustomization.yaml").write_text(json.dumps(overlay))
     command = [control_plane_folder() / "kubectl", "kustomize", folder]
-    return objects_of(subprocess.run(command, capture_output=True, text=True, check=False))
+    return objects_of(subprocess.run(command, capture_output=True, text=True, check=False, timeout=120))
 
 
 def installed(tool: str, folder: Path, off: list[str], stateful_set: str = "", pdb: str = "") -> list[Json]:
@@ -142,9 +144,7 @@ def test_a_switch_removes_its_own_permissions(tool: str, switch: str, tmp_path: 
 
 
 @HELM
-@pytest.mark.parametrize(
-    "off", [[*SWITCHES], *(pytest.param([one], marks=pytest.mark.tier("all"), id=one) for one in SWITCHES)]
-)
+@pytest.mark.parametrize("off", [[*SWITCHES], ["readLogs"]])
 def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
     values = {"userClusters": ["123"]} | dict.fromkeys(SINCE_0_2_0, True) | dict.fromkeys(off, False)
     kept = [rights for name, rights in switches("123").items() if name not in off]

@@ -1,5 +1,6 @@
 """A worker may compress the inputs and results of steps; other processes read them, and workflow results stay plain."""
 
+import asyncio
 import zlib
 
 import pytest
@@ -32,7 +33,7 @@ async def history_of(client, other):
             id="replace-etcd.compressed",
             task_queue=script.queue,
         )
-        assert (await run.result())["outcome"] == "replaced"
+        assert (await asyncio.wait_for(run.result(), 120))["outcome"] == "replaced"
     return await run.fetch_history()
 
 

@@ -187,4 +187,4 @@ async def test_a_run_waits_until_its_worker_has_the_key(temporal, keys, tmp_path
             await asyncio.sleep(0.05)
         here.write_text(keys.read_text() + here.read_text())
         with pytest.raises(CannotDecrypt, match="with the key another"):
-            await run.result()
+            await asyncio.wait_for(run.result(), 120)

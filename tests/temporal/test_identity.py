@@ -1,5 +1,6 @@
 """Identifying the Temporal cluster, and the error if the server returns no id."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -48,7 +49,7 @@ async def test_a_token_for_one_namespace_is_enough(server: TemporalServer, tempo
         record = temporal.record(run, temporal_cluster_id=theirs)
         assert await runs.state_of(record) is Chain.RUNNING
     await run.signal(Waiting.end)
-    await run.result()
+    await asyncio.wait_for(run.result(), 120)
     assert await runs.state_of(record) is Chain.CLOSED
     await temporal.start()
     assert await runs.state_of(record) is Chain.SUCCEEDED_BY

@@ -108,7 +108,7 @@ async def test_all_workers_report_the_same_metrics_also_after_a_restart(
             clusters = await first.until('replace_etcd_etcd_clusters{state="no_fault_tolerance"}')
             assert clusters['replace_etcd_etcd_clusters{state="healthy"}'] == 3
             await run.execute_update("approve", {"approver": "ann"})
-            await run.result()
+            await asyncio.wait_for(run.result(), 120)
             ended = await first.until('replace_etcd_replacements_ended{outcome="replaced"}')
         async with process(server, namespace, script.queue) as restarted:
             again = await restarted.until('replace_etcd_replacements_ended{outcome="replaced"}')
@@ -164,7 +164,7 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
             id="replace-etcd.user-cluster-1",
             task_queue=script.queue,
         )
-        await script.begun["evict_failed_pod"].wait()
+        await asyncio.wait_for(script.begun["evict_failed_pod"].wait(), 120)
         running = await until_nonzero(client, script, WITHOUT_BUDGET, "running")
         assert 3600 < running[WITHOUT_BUDGET]["running"] < 3600 + elapsed()
         assert 0 < running[WITHOUT_FAULT_TOLERANCE]["running"] < elapsed()
@@ -172,7 +172,7 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
 
         before = elapsed()
         script.release("evict_failed_pod")
-        await script.begun["stand_guard"].wait()
+        await asyncio.wait_for(script.begun["stand_guard"].wait(), 120)
         held = await until_nonzero(client, script, WAITING, "resolve")
         assert 0 < held[WAITING]["resolve"] < elapsed() - before
         assert held[WITHOUT_BUDGET]["running"] == 0, "the PodDisruptionBudget exists again during the hold"
@@ -180,7 +180,7 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
         assert running[WITHOUT_FAULT_TOLERANCE]["running"] < longer < elapsed()
         await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
         with pytest.raises(WorkflowFailureError):
-            await run.result()
+            await asyncio.wait_for(run.result(), 120)
 
 
 def test_metrics_address_in_use_is_reported() -> None:

@@ -29,7 +29,7 @@ async def test_run_is_running_until_it_is_closed(temporal: Temporal) -> None:
     run = await temporal.start()
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.RUNNING
     await run.signal(Waiting.end)
-    await run.result()
+    await asyncio.wait_for(run.result(), 120)
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.CLOSED
 
 
@@ -77,7 +77,7 @@ async def test_end_is_returned_only_if_the_run_could_not_record_it(temporal: Tem
         failed = await temporal.start()
         await failed.signal(Waiting.fail, kind)
         with pytest.raises(WorkflowFailureError):
-            await failed.result()
+            await asyncio.wait_for(failed.result(), 120)
         end = await temporal.runs.unrecorded_end(failed.id, str(failed.run_id))
         assert (end and end.outcome) is outcome
     assert await temporal.runs.unrecorded_end(run.id, str(uuid.uuid4())) is None
@@ -123,7 +123,7 @@ async def test_janitor_records_the_end_of_the_run_whose_record_it_takes_over(tem
     restoration = await restoring()
     assert await is_restored("another")
     await restoration.signal(Restoring.end, "one")
-    await restoration.result()
+    await asyncio.wait_for(restoration.result(), 120)
     assert [await is_restored(name) for name in ("one", "another")] == [True, False]
     await (await restoring()).terminate()
     assert not await is_restored("another")
@@ -186,5 +186,5 @@ async def test_cancel_affects_only_the_named_run(temporal: Temporal) -> None:
     assert asked == []
     await temporal.runs.cancel(second.id, str(second.run_id))
     with pytest.raises(WorkflowFailureError) as caught:
-        await second.result()
+        await asyncio.wait_for(second.result(), 120)
     assert isinstance(caught.value.cause, CancelledError)

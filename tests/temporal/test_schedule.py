@@ -54,13 +54,13 @@ async def test_schedule_starts_sweeps(temporal: Temporal) -> None:
     runner = UnsandboxedWorkflowRunner()
     async with Worker(temporal.client, task_queue=QUEUE, workflows=[Sweeping], workflow_runner=runner):
         assert await ensure_schedule(temporal.client, QUEUE, 1) is None
-        async with asyncio.timeout(180):
+        async with asyncio.timeout(120):
             while not (recent := (await described(temporal)).info.recent_actions):  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.1)
             started = recent[0].action
             assert isinstance(started, ScheduleActionExecutionStartWorkflow)
             handle = temporal.client.get_workflow_handle(started.workflow_id, result_type=bool)
-            assert await handle.result()
+            assert await asyncio.wait_for(handle.result(), 120)
     assert (await handle.describe()).status is WorkflowExecutionStatus.COMPLETED
 
 

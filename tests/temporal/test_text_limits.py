@@ -1,5 +1,6 @@
 """Texts for the Web UI that are longer than a server accepts."""
 
+import asyncio
 import json
 from datetime import timedelta
 
@@ -55,7 +56,7 @@ async def test_texts_of_workflows_and_activities_fit_the_limits(temporal: Tempor
         workflow_runner=UnsandboxedWorkflowRunner(),
     ):
         run = await replacements.start(client, request, QUEUE)
-        await client.get_workflow_handle(run.id).result()
+        await asyncio.wait_for(client.get_workflow_handle(run.id).result(), 120)
     events = (await run.fetch_history()).events
     texts = [event.user_metadata for event in events if event.HasField("user_metadata")]
     texts.append((await run.describe()).raw_description.execution_config.user_metadata)

@@ -1,5 +1,6 @@
 """A replacement's steps are spans of one trace, whose id is the run's."""
 
+import asyncio
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -49,7 +50,7 @@ def collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[Collector]:
         thread.start()
         yield server
         server.shutdown()
-        thread.join()
+        thread.join(60)
 
 
 async def test_each_attempt_is_a_span_in_the_trace_of_its_run(
@@ -65,7 +66,7 @@ async def test_each_attempt_is_a_span_in_the_trace_of_its_run(
             client, script, interceptors=interceptors, workflow_runner=UnsandboxedWorkflowRunner()
         ):
             run = await client.start_workflow("SurveyEtcd", id="survey", task_queue=script.queue)
-            await run.result()
+            await asyncio.wait_for(run.result(), 120)
     spans = [
         span
         for request in collector.received

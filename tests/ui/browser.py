@@ -82,4 +82,4 @@ async def listening(app) -> AsyncIterator[str]:
             yield f"http://127.0.0.1:{listener.getsockname()[1]}"
         finally:
             server.should_exit = True
-            await serving
+            await asyncio.wait_for(serving, 60)

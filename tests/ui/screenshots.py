@@ -43,7 +43,7 @@ async def take() -> None:
         await ui.picture(IMAGES / "waiting-for-approval.png")
         run = replacements.handle(system.client, ID, None)
         await run.execute_update("approve", {"approver": "alice"})
-        narrator.say((await run.result()).outcome.value)
+        narrator.say((await asyncio.wait_for(run.result(), 120)).outcome.value)
         await ui.timeline(ID, "verify: 3 voters")
         await ui.picture(IMAGES / "timeline.png")
 

@@ -16,7 +16,7 @@ from tests.support.whole_node import etcd
 from tests.ui.browser import DESKTOP, PHONE, chromium, follow, has_state, height_of, listening, press, window
 
 __all__ = ["api", "apis", "client", "script", "user_cluster"]
-pytestmark = pytest.mark.needs("chromium")
+pytestmark = [pytest.mark.needs("chromium"), pytest.mark.timeout(600)]
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from pathlib import Path
@@ -31,6 +32,7 @@ DRAINED = [
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("chromium")
+@pytest.mark.timeout(600)
 async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
     server: TemporalServer, client: Client, script: Script
 ) -> None:
@@ -59,13 +61,14 @@ async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
         )
         run = replacements.handle(client, ID, None)
         await run.execute_update("approve", {"approver": "alice"})
-        assert (await run.result()).approved_by == "alice"
+        assert (await asyncio.wait_for(run.result(), 120)).approved_by == "alice"
         await ui.timeline(ID, "drain node-2: 3 pods to evict", "remove member b1 (kube-etcd-1)")
         await ui.details(ID, "kube-etcd-1 of user-cluster-1: replaced", "✔ cordon node-2")
 
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("chromium")
+@pytest.mark.timeout(600)
 async def test_run_with_a_random_id_is_found_and_answered_in_the_web_ui(server, client, script, user_cluster):
     script.queue = "replace-etcd"
     async with working(client, script), web_ui(server.ui, height=1400) as ui:
@@ -91,4 +94,4 @@ async def test_run_with_a_random_id_is_found_and_answered_in_the_web_ui(server, 
         await until(is_rejected)
         await ui.details(run.id, "Not accepted:", "user: is not a known field", "Waits for approval")
         await ui.answer("Send a Signal", "approve", '{"approver": "ann"}')
-        assert (await run.result()).approved_by == "ann"
+        assert (await asyncio.wait_for(run.result(), 120)).approved_by == "ann"

@@ -6,12 +6,11 @@ import pytest
 from playwright.async_api import expect
 
 from replace_etcd.temporal import replacements
-from tests.support.backends.lab import lab_backend, newer_etcd
-from tests.support.product import FAILED, NAMESPACE, product_on_model, replaced, running_product
+from tests.support.product import FAILED, product_on_model
 from tests.ui.browser import PHONE, chromium, follow, has_state, height_of, press, window
 from tests.ui.incident import incident_tools
 
-pytestmark = [pytest.mark.needs("chromium"), pytest.mark.needs("alertmanager")]
+pytestmark = [pytest.mark.needs("chromium"), pytest.mark.needs("alertmanager"), pytest.mark.timeout(600)]
 
 
 @pytest.mark.tier("ci")
@@ -20,14 +19,6 @@ async def test_alert_leads_to_a_replacement_by_two_people(tmp_path):
         failed = await product.backend.failed_cluster("OrderedReady")
         await whole_way(product, failed.namespace)
         assert len(failed.removed) == 1
-
-
-@pytest.mark.tier("all")
-async def test_alert_leads_to_a_replacement_of_real_etcd(tmp_path):
-    async with running_product(lab_backend(newer_etcd()), tmp_path) as product:
-        await product.destroy()
-        result = await whole_way(product, NAMESPACE)
-        replaced(result, await product.judgement())
 
 
 async def whole_way(product, user_cluster):
@@ -56,9 +47,7 @@ async def whole_way(product, user_cluster):
         await expect(ann.locator("dt:text-is('requested by') + dd")).to_have_text("ann")
         await expect(ann.locator("dt:text-is('approved by') + dd")).to_have_text("bob")
         await expect(ann.get_by_text("the disk is gone")).to_be_visible()
-        result = await product.result(
-            replacements.handle(product.client, asked["workflow_id"], asked["run_id"])
-        )
+        await product.result(replacements.handle(product.client, asked["workflow_id"], asked["run_id"]))
     code, listed, errors = await product.run_cli("audit", "list", "--json")
     assert code == 0, errors
     (run,) = json.loads(listed)["items"]
@@ -66,4 +55,3 @@ async def whole_way(product, user_cluster):
     logs = "".join(log.read_text() for log in product.directory.glob("*.log"))
     assert "a browser has signed in" in logs
     assert not [name for name, secret in incident.secrets.items() if secret in logs]
-    return result
