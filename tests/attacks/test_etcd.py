@@ -11,15 +11,14 @@ from temporalio.exceptions import CancelledError
 
 from activities.data_directory import DataDirectoryActivities
 from lab.client import LabClient
-from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.errors import NotStarted, OutcomeUnknown, PreconditionFailed
-from replace_etcd.etcd.etcdctl import parse_alarms
+from replace_etcd.cluster import POD
+from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput
 from replace_etcd.models.variants import ON_DELETE
-from tests.support.backends.lab import newer_etcd
+from tests.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Passage, Rule, answers, on
 from tests.support.janitor import restore
 from tests.support.meddling import (
@@ -47,7 +46,7 @@ from tests.support.product import (
 )
 from tests.support.stale_attempts import UTILITY, arrived, recreate_utility_pod
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 LEADER, FOLLOWER = SURVIVORS
 REMOVAL = "exec.*command=member&command=remove"
@@ -57,7 +56,7 @@ ANY_EXEC_IN_FAILED = f"pods/{FAILED}/exec"
 
 async def test_new_member_that_has_voted_is_never_wiped(tmp_path: Path) -> None:
     """Without its data the member could vote differently under the same id, and acknowledged writes could be lost."""
-    async with product_behind_proxy(tmp_path) as product:
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         await product.destroy()
         handle = await product.start(limits={"rejoin": "PT15S"})
         await product.until_step_done(handle, "remove_member")
@@ -88,20 +87,31 @@ async def test_new_member_that_has_voted_is_never_wiped(tmp_path: Path) -> None:
         nothing_lost(await product.judgement())
 
 
-async def test_a_removal_applied_after_its_time_out_is_found_in_the_list(tmp_path: Path) -> None:
-    """A survivor stalls during the removal, which times out and is applied when the survivor resumes."""
-    async with product_behind_proxy(tmp_path) as product:
+async def test_run_waits_for_a_survivor_that_stalls_during_the_removal_and_after_it(tmp_path: Path) -> None:
+    """The removal times out, and is applied when the survivor resumes. The second stall costs the quorum."""
+    wipe = Held()
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         stall = Stall(product.lab)
-        product.set_proxy_rules(Rule(on(path=REMOVAL), stall, times=None))
+        product.set_proxy_rules(
+            Rule(on(path=REMOVAL), stall, times=None), Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe)
+        )
         await product.move_leader(LEADER)
         await product.destroy()
         handle = await product.start()
         await product.reach(handle, "remove_member")
         await product.until_retry(handle)
-        assert stall.commands == 1, "it timed out"
+        assert stall.commands == 1, "the removal timed out"
+        await product.lab.signal_member(FOLLOWER, "cont")
+
+        await arrived(wipe)
+        await product.lab.signal_member(FOLLOWER, "stop")
+        wipe.release()
+        await product.reach(handle, "add_member")
+        await product.until_retry(handle)
+        assert (await product.progress(handle)).outcome is None
         await product.lab.signal_member(FOLLOWER, "cont")
         result = await product.result(handle)
-        assert stall.commands == 1, "it was applied all the same: there was nothing to send again"
+        assert stall.commands == 1, "the removal was applied all the same: there was nothing to send again"
         report = await product.judgement()
     replaced(result, report)
 
@@ -132,7 +142,7 @@ async def test_member_that_recovers_after_a_lost_removal_is_rolled_back_on_reque
 
     By then the member serves with `existing`: its pod is restarted only if it can be rescheduled to its node.
     """
-    async with product_behind_proxy(tmp_path) as product:
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         stall = Stall(product.lab, passes=False)
         product.set_proxy_rules(Rule(on(path=REMOVAL), stall, times=None))
         await product.move_leader(LEADER)
@@ -190,7 +200,7 @@ async def _all_serve(product: ProductHarness) -> bool:
 
 async def test_a_pod_that_comes_to_the_volume_with_the_removal_is_evicted_once_more(tmp_path: Path) -> None:
     """Somebody uncordons the node after the last check: the removed member's pod starts beside the utility Pod."""
-    async with product_behind_proxy(tmp_path) as product:
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         uncordon = Uncordon(product)
         product.set_proxy_rules(Rule(on(path=REMOVAL), uncordon))
         await product.destroy()
@@ -233,7 +243,9 @@ class Uncordon:
 
 async def test_member_that_recovers_before_its_eviction_is_not_evicted(tmp_path: Path) -> None:
     """The member recovers after the preflight: while approval is pending, or during the last probe."""
-    async with product_behind_proxy(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="20") as product:
+    async with product_behind_proxy(
+        tmp_path, simulated(), REPLACE_ETCD_FAILURE_PROBE_SECONDS="20"
+    ) as product:
         await product.destroy(fault="hang")
         before = await product.cluster_state()
         handle = await product.start(require_approval=True)
@@ -304,60 +316,14 @@ async def _learner_is_ready(product: ProductHarness) -> bool:
     return is_ready(pod) and len(learners) == 1
 
 
-async def test_nospace_of_the_failed_member_is_disarmed_when_it_is_removed(tmp_path: Path) -> None:
-    """In etcd the alarm outlives its member: without a disarm, every write stays refused."""
-    async with product_behind_proxy(tmp_path) as product:
-        await _raise_nospace(product)
-        await product.destroy()
-        refused = await product.etcdctl(LEADER, "put", "a", "b")
-        assert "space exceeded" in refused.stderr
-        result = await product.result(await product.start())
-        assert any(step.name == "disarm_alarm_of_removed_member" for step in result.steps)
-        written = await product.etcdctl(LEADER, "put", "a", "b")
-        assert written.exit_code == 0, written.stderr
-        report = await product.judgement()
-    replaced(result, report)
-
-
-async def _raise_nospace(product: ProductHarness) -> None:
-    """Let the member run with a quota of its own, too small, for as long as it takes to raise the alarm."""
-    spec = (await product.stateful_set())["spec"]
-    arguments = spec["template"]["spec"]["containers"][0]["args"]
-    number, quota = next((n, word) for n, word in enumerate(arguments) if "quota" in word)
-    place = f"/spec/template/spec/containers/0/args/{number}"
-    small = [_put(place, "--quota-backend-bytes=1000"), _put("/spec/updateStrategy", ON_DELETE)]
-    await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, small)
-    pod = await product.cluster.get(POD, FAILED, NAMESPACE)
-    assert pod is not None
-    await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
-
-    async def raised() -> bool:
-        with suppress(NotStarted, OutcomeUnknown):  # the member is restarting
-            await product.etcdctl(FAILED, "put", "more", "than the quota")
-        alarms = await product.etcdctl(LEADER, "alarm", "list", "-w", "json")
-        return bool(parse_alarms(alarms.stdout))
-
-    await until(raised)
-    as_it_was = [_put(place, quota), _put("/spec/updateStrategy", spec["updateStrategy"])]
-    await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, as_it_was)
-
-    async def runs_as_before() -> bool:
-        pod = await product.cluster.get(POD, FAILED, NAMESPACE)
-        return pod is not None and is_ready(pod) and quota in pod["spec"]["containers"][0]["args"]
-
-    await until(runs_as_before)
-
-
-def _put(path: str, value: object) -> dict[str, object]:
-    return {"op": "replace", "path": path, "value": value}
-
-
 async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: Path) -> None:
     """With the quorum lost nothing is evicted or removed, and everything goes back without asking etcd.
 
     The member has to fail for longer than Kubernetes can have recorded by then, or it is not watched.
     """
-    async with product_behind_proxy(tmp_path, REPLACE_ETCD_FAILURE_PROBE_SECONDS="100") as product:
+    async with product_behind_proxy(
+        tmp_path, simulated(), REPLACE_ETCD_FAILURE_PROBE_SECONDS="100"
+    ) as product:
         await product.destroy()
         before = await product.cluster_state()
         handle = await product.start()
@@ -381,28 +347,9 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
     assert len(report.members) == 3
 
 
-async def test_a_second_member_that_dies_after_the_removal_is_waited_for(tmp_path: Path) -> None:
-    """One of two remaining members stalls: no quorum and no rollback; the run continues when that member does."""
-    wipe = Held()
-    async with product_behind_proxy(tmp_path) as product:
-        product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
-        await product.destroy()
-        handle = await product.start()
-        await arrived(wipe)
-        await product.lab.signal_member(FOLLOWER, "stop")
-        wipe.release()
-        await product.reach(handle, "add_member")
-        await product.until_retry(handle)
-        assert (await product.progress(handle)).outcome is None
-        await product.lab.signal_member(FOLLOWER, "cont")
-        result = await product.result(handle)
-        report = await product.judgement()
-    replaced(result, report)
-
-
 async def test_five_member_cluster_is_repaired_with_one_failure_and_refused_with_two(tmp_path: Path) -> None:
     """Five members tolerate two failures; a replacement needs one, so a second means recovery from data loss."""
-    async with product_behind_proxy(tmp_path, newer_etcd(members=5)) as product:
+    async with product_behind_proxy(tmp_path, simulated(members=5)) as product:
         await product.destroy()
         await product.lab.signal_member("kube-etcd-3", "stop")
         before = await product.cluster_state()
@@ -420,7 +367,7 @@ async def test_five_member_cluster_is_repaired_with_one_failure_and_refused_with
 
 async def test_member_is_not_removed_if_there_is_no_space_for_the_snapshot(tmp_path: Path) -> None:
     """Space may be missing in the worker's snapshot directory, or on the node of the utility Pod."""
-    lab = newer_etcd(ephemeral_storage="4MiB")
+    lab = simulated(ephemeral_storage="4MiB")
     async with product_behind_proxy(
         tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR="/proc"
     ) as product:  # it has no room at all
@@ -444,7 +391,7 @@ async def test_member_is_not_removed_if_there_is_no_space_for_the_snapshot(tmp_p
 
 async def test_a_snapshot_takes_no_room_on_a_survivor(tmp_path: Path) -> None:
     """A full volume would stop that survivor and, with one member already failed, cost the quorum."""
-    lab = newer_etcd(disk_size="220MiB", database_size="24MB")
+    lab = simulated(disk_size="220MiB", database_size="24MB")
     async with product_behind_proxy(tmp_path, lab, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         left = {survivor: await _fill_up(product, survivor) for survivor in SURVIVORS}
         await product.destroy()

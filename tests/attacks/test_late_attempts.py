@@ -11,10 +11,11 @@ import pytest
 from activities.data_directory import DataDirectoryActivities
 from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.errors import Invalid, LockLost, RecordGone, RemovalDidNotStart
+from replace_etcd.errors import Invalid, LockLost, RecordGone
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepInput, UtilityPodInput
+from tests.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.product import (
     FAILED,
@@ -28,19 +29,23 @@ from tests.support.product import (
 )
 from tests.support.stale_attempts import UTILITY, Delayed, recreate_utility_pod
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 REMOVAL = "exec.*command=member&command=remove"
 EDIT = r"statefulsets/kube-etcd(\?|$)"
 
 
-@pytest.mark.tier("all")
-async def test_stale_removal_after_the_new_member_joined_removes_no_member(tmp_path: Path) -> None:
-    """The command names an id that is no longer listed, and the attempt is stale wherever the run is by then."""
-    removal, flag_back = Delayed(), Held()
-    async with product_behind_proxy(tmp_path) as product:
+async def test_stale_removal_and_stale_wipe_leave_the_new_member_intact(tmp_path: Path) -> None:
+    """The command names an id that is no longer listed, and the attempt is stale wherever the run is by then.
+
+    Every health check would pass after a stale wipe, until the member's next restart: so the member is restarted.
+    """
+    removal, wipe, flag_back = Delayed(), Delayed(), Held()
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         product.set_proxy_rules(
-            Rule(on(path=REMOVAL), removal), Rule(on(method="PATCH", path=EDIT, nth=2), flag_back)
+            Rule(on(path=REMOVAL), removal),
+            Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe),
+            Rule(on(method="PATCH", path=EDIT, nth=2), flag_back),
         )
         await product.destroy()
         handle = await product.start()
@@ -57,48 +62,11 @@ async def test_stale_removal_after_the_new_member_joined_removes_no_member(tmp_p
 
         flag_back.release()
         result = await product.result(handle)
-        with pytest.raises(RemovalDidNotStart, match="somebody deleted the record"):
+        assert result.outcome is Outcome.REPLACED, result.reason
+        with pytest.raises(RecordGone, match="somebody deleted the record"):
             await product.run_stale_attempt(remove, input)
         assert await product.members() == members
-        report = await product.judgement()
-    replaced(result, report)
 
-
-@pytest.mark.tier("all")
-async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_path: Path) -> None:
-    """The object looks as it did when the patch was built; only its resourceVersion shows the rollback in between."""
-    patch = Delayed()
-    async with product_behind_proxy(tmp_path) as product:
-        await product.destroy(fault="hang")
-        await until(lambda: _is_down(product))  # nothing else moves the StatefulSet's version from here on
-        product.set_proxy_rules(
-            Rule(on(method="PATCH", path=EDIT), patch), Rule(on(method="PATCH", path=EDIT), answers(403))
-        )
-        result = await product.result(await product.start())
-        assert result.outcome is Outcome.ROLLED_BACK, result.reason
-        before = await product.cluster_state()
-
-        await patch.act()
-        assert await product.cluster_state() == before
-        assert patch.call is not None
-        with pytest.raises(Invalid):
-            await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, json.loads(patch.call.body))
-        assert before["record"] is None
-        report = await product.judgement()
-    nothing_lost(report)
-    as_before(report)
-
-
-@pytest.mark.tier("all")
-async def test_stale_wipe_leaves_the_running_new_member_intact(tmp_path: Path) -> None:
-    """Every health check would pass after such a wipe, until the member's next restart: so it is restarted."""
-    wipe = Delayed()
-    async with product_behind_proxy(tmp_path) as product:
-        product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
-        await product.destroy()
-        handle = await product.start()
-        result = await product.result(handle)
-        assert result.outcome is Outcome.REPLACED, result.reason
         input = await product.input_of(handle, "clean_data_directory", UtilityPodInput)
         before = await product.cluster_state()
 
@@ -122,6 +90,30 @@ async def test_stale_wipe_leaves_the_running_new_member_intact(tmp_path: Path) -
         await _restart(product)
         report = await product.judgement()
     replaced(result, report)
+
+
+async def test_a_first_patch_that_comes_after_its_compensation_is_refused(tmp_path: Path) -> None:
+    """The object looks as it did when the patch was built; only its resourceVersion shows the rollback in between."""
+    patch = Delayed()
+    async with product_behind_proxy(tmp_path, simulated()) as product:
+        await product.destroy(fault="hang")
+        await until(lambda: _is_down(product))  # nothing else moves the StatefulSet's version from here on
+        product.set_proxy_rules(
+            Rule(on(method="PATCH", path=EDIT), patch), Rule(on(method="PATCH", path=EDIT), answers(403))
+        )
+        result = await product.result(await product.start())
+        assert result.outcome is Outcome.ROLLED_BACK, result.reason
+        before = await product.cluster_state()
+
+        await patch.act()
+        assert await product.cluster_state() == before
+        assert patch.call is not None
+        with pytest.raises(Invalid):
+            await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, json.loads(patch.call.body))
+        assert before["record"] is None
+        report = await product.judgement()
+    nothing_lost(report)
+    as_before(report)
 
 
 async def _restart(product: ProductHarness) -> None:

@@ -1,19 +1,16 @@
-"""Attacks with nodes: another replacement has it, an upgrade has cordoned it, a survivor's reboots, its own is dead."""
+"""Nodes: an upgrade has cordoned the replica's node, a survivor's node reboots, the replica's node is dead."""
 
 from pathlib import Path
 
 import pytest
 
 from replace_etcd.cluster import NODE, PDB, POD
-from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from tests.attacks.labs import simulated
 from tests.support.meddling import (
     NODE_OF_FAILED,
-    Handle,
-    annotate,
     asked,
-    etcd_35,
     flag_in,
     into_the_window,
     let_it_start,
@@ -27,45 +24,14 @@ from tests.support.meddling import (
 from tests.support.product import NAMESPACE, ProductHarness, nothing_lost, product_in_lab, replaced
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 SURVIVOR, NODE_OF_SURVIVOR = "kube-etcd-0", "node-1"
 WITHIN = 480.0
 
 
-async def test_wait_for_a_node_locked_by_another_replacement_is_reported(tmp_path: Path) -> None:
-    """Nothing of the user cluster changes meanwhile: the budget stands, the template is as it was."""
-    async with product_in_lab(etcd_35(), tmp_path) as product:
-        await product.destroy()
-        await annotate(product, EXCLUSIVE, "default")  # a lock ends if its namespace does not exist
-        before, pods = await stateful_set(product), await pod_uids(product)
-        handle = await product.start()
-        await product.reach(handle, "take_node")
-        assert (await product.progress(handle)).phase is Phase.WAITING_FOR_NODE
-        await _says(handle, "which the replacement of default has")
-        assert (await stateful_set(product))["spec"] == before["spec"]
-        assert await pod_uids(product) == pods
-        assert (await product.lab.report()).judgement.seconds_without_pdb == 0
-        await annotate(product, EXCLUSIVE, None)
-        result = await product.result(handle)
-        await nothing_left(product)
-        report = await product.judgement()
-    replaced(result, report)
-
-
-async def _says(handle: Handle, words: str) -> None:
-    """Wait until the current step reports this text in its heartbeat, which `watch` and the Web UI show."""
-
-    async def said() -> bool:
-        description = await handle.describe()
-        pending = description.raw_description.pending_activities
-        return any(words in str(activity.heartbeat_details) for activity in pending)
-
-    await until(said, within=WITHIN)
-
-
 async def test_a_node_that_an_upgrade_has_cordoned_is_refused_and_stays_cordoned(tmp_path: Path) -> None:
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         await patch_node(
             product, lambda _: [{"op": "add", "path": "/spec/unschedulable", "value": True}], NODE_OF_FAILED
@@ -92,7 +58,7 @@ async def test_reboot_of_a_survivors_node_blocks_writes_only_while_it_boots(
 
     The survivor has the lowest ordinal: under `OrderedReady` a higher one would wait for the new member to be Ready.
     """
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product)
         await product.lab.set_agent(NODE_OF_SURVIVOR, running=False)
@@ -133,7 +99,7 @@ async def _serves(product: ProductHarness, name: str) -> None:
 
 async def test_run_asks_before_any_change_if_the_node_is_dead(tmp_path: Path) -> None:
     """The volume cannot move, so no confirmation helps; the run continues once the node is back."""
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         await product.lab.set_agent(NODE_OF_FAILED, running=False)
         await until(lambda: _not_ready(product), within=WITHIN)

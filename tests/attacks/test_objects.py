@@ -12,11 +12,13 @@ from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, PDB
 from replace_etcd.cluster import NAMESPACE as NAMESPACES
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from tests.attacks.labs import simulated
 from tests.support.meddling import (
+    ANOTHER,
     NODE_OF_FAILED,
     RECORD,
+    annotate,
     asked,
-    etcd_35,
     flag_of,
     into_the_drain,
     into_the_window,
@@ -27,7 +29,7 @@ from tests.support.meddling import (
 )
 from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 OBJECTS = {
     "budget": (PDB, "kube-etcd-pdb", NAMESPACE),
@@ -46,12 +48,20 @@ async def delete(product: ProductHarness, what: str) -> None:
     await product.cluster.delete(kind, name, namespace, uid=found["metadata"]["uid"])
 
 
-@pytest.mark.parametrize("what", ["budget", "record"])
-async def test_own_objects_deleted_after_the_removal_are_recreated(tmp_path: Path, what: str) -> None:
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+async def test_deleted_record_and_deleted_budget_do_not_cost_the_original_budget(tmp_path: Path) -> None:
+    """Without its record a run rolls back before the removal. After the removal the run recreates its own objects."""
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
-        handle = await into_the_window(product)
-        await delete(product, what)
+        await _rolls_back_without(product, "record", "deleted the record")
+
+        await product.lab.start_traffic()
+        handle = await into_the_drain(product)
+        await delete(product, "budget")
+        await annotate(product, ANOTHER, "cordoned")
+        await let_it_drain(product)
+        await product.reach(handle, "promote_member")
+        await delete(product, "budget")
+        await delete(product, "record")
         await let_it_start(product)
         result = await product.result(handle)
         await nothing_left(product)
@@ -59,37 +69,24 @@ async def test_own_objects_deleted_after_the_removal_are_recreated(tmp_path: Pat
     replaced(result, report)
 
 
-async def test_a_temporary_budget_deleted_before_the_removal_comes_back_as_the_original(
-    tmp_path: Path,
-) -> None:
-    async with product_in_lab(etcd_35(), tmp_path) as product:
-        await product.destroy()
-        handle = await into_the_drain(product)
-        await delete(product, "budget")
-        await let_it_drain(product)
-        result = await product.result(handle)
-        await nothing_left(product)
-        report = await product.judgement()
-    replaced(result, report)
-
-
-@pytest.mark.parametrize(
-    ("what", "why"),
-    [("record", "deleted the record"), ("claim", "claim data-kube-etcd-1"), ("node", "node node-2")],
-)
+@pytest.mark.parametrize(("what", "why"), [("claim", "claim data-kube-etcd-1"), ("node", "node node-2")])
 async def test_run_rolls_back_if_a_required_object_is_deleted_before_the_removal(
     tmp_path: Path, what: str, why: str
 ) -> None:
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
-        handle = await into_the_drain(product)
-        await delete(product, what)
-        await let_it_drain(product)
-        result = await product.result(handle)
-        assert result.outcome is Outcome.ROLLED_BACK, result.reason
-        assert why in result.reason
-        await nothing_left(product)
-        report = await product.judgement()
+        await _rolls_back_without(product, what, why)
+
+
+async def _rolls_back_without(product: ProductHarness, what: str, why: str) -> None:
+    handle = await into_the_drain(product)
+    await delete(product, what)
+    await let_it_drain(product)
+    result = await product.result(handle)
+    assert result.outcome is Outcome.ROLLED_BACK, result.reason
+    assert why in result.reason
+    await nothing_left(product)
+    report = await product.judgement()
     nothing_lost(report)
     as_before(report)
     assert result.plan is not None
@@ -99,7 +96,7 @@ async def test_run_rolls_back_if_a_required_object_is_deleted_before_the_removal
 @pytest.mark.parametrize("what", ["claim", "node"])
 async def test_run_holds_if_a_required_object_is_deleted_after_the_removal(tmp_path: Path, what: str) -> None:
     """The run cannot continue; the survivors keep serving, protected, with a flag that is harmless to them."""
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product, limits={"rejoin": "PT5S"})
         await delete(product, what)
@@ -128,7 +125,7 @@ def rests(report: LabReport) -> None:
 @pytest.mark.parametrize("moment", ["before", "after"])
 async def test_namespace_deletion_ends_the_run_and_the_node_is_restored(tmp_path: Path, moment: str) -> None:
     """The user cluster is being deleted: only objects outside its namespace need to be restored."""
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         if moment == "before":
             handle = await into_the_drain(product)

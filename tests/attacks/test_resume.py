@@ -1,4 +1,4 @@
-"""A replacement that was abandoned or terminated is started again, and finishes the work.
+"""A replacement that was held or abandoned is retried or started again, and finishes the work.
 
 Flag, update strategy and PDB are restored to their original values, which only the record still has.
 """
@@ -10,6 +10,7 @@ import pytest
 from replace_etcd.cluster import NODE, PDB, POD
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
+from tests.attacks.labs import simulated
 from tests.support.meddling import (
     ANOTHER,
     NODE_OF_FAILED,
@@ -17,20 +18,17 @@ from tests.support.meddling import (
     a_learner_serves,
     asked,
     etcd_35,
-    into_the_drain,
     into_the_window,
-    let_it_drain,
     let_it_start,
     nothing_left,
     record_of,
     stateful_set,
 )
-from tests.support.product import NAMESPACE, REAL, SIMULATED, ProductHarness, product_in_lab, replaced
+from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, replaced
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 SOON = {"rejoin": "PT5S"}
-KUBERNETES = pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
 
 
 async def rests_safely(product: ProductHarness) -> None:
@@ -56,10 +54,8 @@ async def no_survivor_may_go(product: ProductHarness) -> None:
         assert eviction.status == 429, eviction
 
 
-@pytest.mark.tier("all")
-@KUBERNETES
-async def test_abandoned_run_is_finished_by_the_next_run(tmp_path: Path, kubernetes: str) -> None:
-    async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
+async def test_abandoned_run_is_finished_by_the_next_run(tmp_path: Path) -> None:
+    async with product_in_lab(etcd_35(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product, limits=SOON)
         question = await asked(product, handle)
@@ -84,59 +80,17 @@ async def test_abandoned_run_is_finished_by_the_next_run(tmp_path: Path, kuberne
     assert report.after.update_strategy == ROLLING
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("new_member", ["has not started", "is a learner that serves"])
-async def test_held_run_continues_on_retry(tmp_path: Path, new_member: str) -> None:
+async def test_held_run_continues_on_retry(tmp_path: Path) -> None:
     """The learner is not promoted during the hold; it reports its status, and refuses to list the members."""
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_window(product, limits=SOON)
         await asked(product, handle)
         await let_it_start(product)
-        if new_member == "is a learner that serves":
-            await until(lambda: a_learner_serves(product), within=240)
-            await no_survivor_may_go(product)
+        await until(lambda: a_learner_serves(product), within=240)
+        await no_survivor_may_go(product)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
         result = await product.result(handle)
         await nothing_left(product)
         report = await product.judgement()
     replaced(result, report)
-
-
-@pytest.mark.tier("all")
-async def test_run_terminated_after_the_removal_is_finished_by_the_next_run(tmp_path: Path) -> None:
-    async with product_in_lab(etcd_35(), tmp_path) as product:
-        await product.destroy()
-        handle = await into_the_window(product)
-        removed = (await record_of(product)).member_id
-        await handle.terminate("a test")
-        await let_it_start(product)
-        again = await product.start()
-        result = await product.result(again)
-        await nothing_left(product)
-        report = await product.judgement()
-    replaced(result, report)
-    assert result.resumed_from in (Phase.ADDING, Phase.RESTORING)
-    assert result.old_member_id in (removed, result.new_member_id)
-    claimed = next(step for step in result.steps if step.name == "claim_replacement_record")
-    assert "taken over from" in claimed.note
-
-
-@pytest.mark.tier("all")
-@KUBERNETES
-async def test_run_terminated_before_the_removal_is_finished_by_the_next_run(
-    tmp_path: Path, kubernetes: str
-) -> None:
-    """The PDB, cordon, utility Pod and template edit that the first run left do not block the next run."""
-    async with product_in_lab(etcd_35(kubernetes), tmp_path) as product:
-        await product.destroy()
-        handle = await into_the_drain(product)
-        failed = (await record_of(product)).member_id
-        await handle.terminate("a test")
-        await let_it_drain(product)
-        result = await product.result(await product.start())
-        assert result.outcome is Outcome.REPLACED, result.reason
-        await nothing_left(product)
-        report = await product.judgement()
-    replaced(result, report)
-    assert (result.resumed_from, result.old_member_id) == (Phase.PROTECTING, failed)

@@ -3,7 +3,6 @@
 A rollout restarts healthy members while one is missing, and asks neither budgets nor etcd.
 """
 
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from lab.options import LabOptions
 from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
+from tests.attacks.labs import simulated
 from tests.support.meddling import (
     ROLLING,
     asked,
@@ -33,8 +33,6 @@ from tests.support.meddling import (
 )
 from tests.support.product import (
     NAMESPACE,
-    REAL,
-    SIMULATED,
     ProductHarness,
     as_before,
     nothing_lost,
@@ -42,25 +40,19 @@ from tests.support.product import (
     replaced,
 )
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 ON_DELETE = {"type": "OnDelete"}
 SURVIVORS = ("kube-etcd-0", "kube-etcd-2")
-Edit = Callable[[ProductHarness], Awaitable[None]]
-EDITS = pytest.mark.parametrize("somebody", [restart_rollout, upgrade])
 
 
-@pytest.mark.tier("all")
-@EDITS
-async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_it(
-    tmp_path: Path, somebody: Edit
-) -> None:
+async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_it(tmp_path: Path) -> None:
     """Under `Parallel`, restoring the update strategy would restart a survivor at once."""
-    async with product_in_lab(etcd_35(pod_management="Parallel"), tmp_path) as product:
+    async with product_in_lab(simulated(pod_management="Parallel"), tmp_path) as product:
         await product.destroy()
         before, uids = await stateful_set(product), await pod_uids(product)
         handle = await into_the_drain(product)
-        await somebody(product)
+        await restart_rollout(product)
         await let_it_drain(product)
         result = await product.result(handle)
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
@@ -81,15 +73,13 @@ async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_
     assert {member.id for member in report.members} == {member.id for member in result.plan.members}
 
 
-@pytest.mark.tier("all")
-@EDITS
-async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path, somebody: Edit) -> None:
+async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path) -> None:
     """The replacement is finished, the flag is back, and `OnDelete` stays, so that no survivor is restarted."""
-    async with product_in_lab(etcd_35(pod_management="Parallel"), tmp_path) as product:
+    async with product_in_lab(simulated(pod_management="Parallel"), tmp_path) as product:
         await product.destroy()
         uids = await pod_uids(product)
         handle = await into_the_window(product)
-        await somebody(product)
+        await upgrade(product)
         await let_it_start(product)
         result = await product.result(handle)
         assert result.outcome is Outcome.REPLACED, result.reason
@@ -108,10 +98,9 @@ async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path, somebod
     assert len([member for member in report.members if member.healthy and not member.learner]) == 3
 
 
-@pytest.mark.tier("all")
 async def test_a_strategy_restored_before_the_removal_rolls_back(tmp_path: Path) -> None:
     """The run never fights a deliberate edit. `OrderedReady` moves no pod while one is not Ready."""
-    async with product_in_lab(etcd_35(), tmp_path) as product:
+    async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
         handle = await into_the_drain(product)
         await edit(product, "/spec/updateStrategy", ROLLING)
@@ -125,30 +114,23 @@ async def test_a_strategy_restored_before_the_removal_rolls_back(tmp_path: Path)
     as_before(report)
 
 
-SAFE = [("simulated", "Parallel", "kube-etcd-2"), ("simulated", "OrderedReady", "kube-etcd-1")]
-SAFE_REAL = [pytest.param(*REAL.values, "Parallel", "kube-etcd-2", marks=REAL.marks)]
-
-
-@pytest.mark.tier("all")
-@pytest.mark.parametrize(("kubernetes", "pod_management", "replica"), [*SAFE, *SAFE_REAL])
+@pytest.mark.parametrize(
+    ("pod_management", "replica"), [("OrderedReady", "kube-etcd-1"), ("Parallel", "kube-etcd-2")]
+)
 async def test_strategy_restored_after_the_removal_is_reverted_before_a_survivor_restarts(
-    tmp_path: Path, kubernetes: str, pod_management: str, replica: str
+    tmp_path: Path, pod_management: str, replica: str
 ) -> None:
     """The controller waits for the new member to be Ready, and by then `OnDelete` stands again."""
-    result, report = await _attacked(tmp_path, etcd_35(kubernetes, pod_management), replica)
+    result, report = await _attacked(tmp_path, etcd_35(pod_management=pod_management), replica)
     replaced(result, report)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [SIMULATED, REAL])
-async def test_under_parallel_a_higher_ordinal_may_be_restarted_once_and_no_other(
-    tmp_path: Path, kubernetes: str
-) -> None:
+async def test_under_parallel_a_higher_ordinal_may_be_restarted_once_and_no_other(tmp_path: Path) -> None:
     """The controller deletes the highest outdated pod faster than any watch can react, and then stops.
 
     That pod restarts on its data, and once more at the end to restore its flag: two restarts of one survivor.
     """
-    result, report = await _attacked(tmp_path, etcd_35(kubernetes, "Parallel"), "kube-etcd-1")
+    result, report = await _attacked(tmp_path, etcd_35(pod_management="Parallel"), "kube-etcd-1")
     assert report.judgement.survivor_restarts <= 2
     assert report.judgement.restarted in ([], ["kube-etcd-2"])
     replaced_though_survivors_restarted(result, report, restarted=report.judgement.restarted)

@@ -17,10 +17,10 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import ReplacementResult
 from tests.support.lab.by_hand import Kubectl
 from tests.support.lab.runbook import ByHand
-from tests.support.product import NAMESPACE, REAL, ProductHarness, product_in_lab, replaced
+from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, replaced
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "kubectl")]
+pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5", "kubectl"), pytest.mark.timeout(600)]
 
 REPLICA = "kube-etcd-2"
 UTILITY = "etcd-utility-2"
@@ -66,8 +66,8 @@ class Runbook(ByHand):
             await self.check_the_pod()
 
     async def _carries(self, flag: str) -> bool:
-        pod = await self.kubectl.get("pod", self.replica)
-        return flag in pod["spec"]["containers"][0]["args"]
+        """The pod does not exist for a moment while the controller recreates it."""
+        return flag in await self.kubectl("get", "pod", self.replica, "--ignore-not-found", "--output=json")
 
 
 async def nothing_left(product: ProductHarness) -> None:
@@ -99,22 +99,27 @@ def resumed(result: ReplacementResult, last: int) -> None:
     assert bool(says) == (last in GOES_ON)
 
 
-TIME = pytest.mark.tier("all")
-IN_CI = pytest.param("simulated", "OrderedReady", 6, marks=pytest.mark.tier("ci"))
+ALL = pytest.mark.tier("all")
 CASES = [
-    pytest.param("simulated", management, last, marks=TIME)
-    for management, steps in (("OrderedReady", range(1, 12)), ("Parallel", (3, 10)))
-    for last in steps
-    if (management, last) != ("OrderedReady", 6)
+    pytest.param("simulated", "Parallel", 3, marks=ALL),  # the failed pod has the flag `existing`
+    pytest.param(
+        "simulated", "OrderedReady", 4, marks=ALL
+    ),  # the node is drained, and the member is still listed
+    pytest.param(
+        "simulated", "OrderedReady", 6, marks=pytest.mark.tier("ci")
+    ),  # old data, the person's utility Pod
+    pytest.param("simulated", "OrderedReady", 8, marks=ALL),  # no data, and no utility Pod
+    pytest.param("real", "Parallel", 9, marks=ALL),  # the pod starts, but no member was added for it
+    pytest.param(
+        "real", "OrderedReady", 10, marks=ALL
+    ),  # the template has `new` again, and the pod has `existing`
+    pytest.param("simulated", "Parallel", 11, marks=ALL),  # the pod has `new` again, and the PDB is back
 ]
-REAL_CASES = [
-    pytest.param(*REAL.values, management, last, marks=[*REAL.marks, TIME])
-    for management, last in (("OrderedReady", 4), ("Parallel", 9), ("OrderedReady", 10))
-]
+"""One case for each state that the steps leave. The real control plane is used where its controller moves the pod."""
 
 
-@pytest.mark.parametrize(("kubernetes", "pod_management", "last"), [IN_CI, *CASES, *REAL_CASES])
-async def test_a_runbook_left_after_any_step_is_finished(
+@pytest.mark.parametrize(("kubernetes", "pod_management", "last"), CASES)
+async def test_a_runbook_left_half_done_is_finished(
     tmp_path: Path, kubernetes: str, pod_management: str, last: int
 ) -> None:
     async with product_in_lab(options(kubernetes, pod_management), tmp_path) as product:

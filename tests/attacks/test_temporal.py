@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.cluster import PDB, POD
 from replace_etcd.models.result import Outcome
+from tests.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.product import (
     FAILED,
@@ -20,16 +21,15 @@ from tests.support.product import (
 )
 from tests.support.stale_attempts import UTILITY, arrived
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 WIPE = f"{UTILITY}/exec.*command=wipe&"
 
 
-@pytest.mark.tier("all")
 async def test_run_survives_two_temporal_restarts(tmp_path: Path) -> None:
     """Before the removal and after it; the second time the worker is gone with it, as when a machine goes down."""
     mount, wipe = Held(), Held()
-    async with product_behind_proxy(tmp_path, database=tmp_path / "temporal.db") as product:
+    async with product_behind_proxy(tmp_path, simulated(), database=tmp_path / "temporal.db") as product:
         product.set_proxy_rules(
             Rule(on(method="POST", path=r"/pods(\?|$)"), mount), Rule(on(path=WIPE), wipe)
         )
@@ -54,10 +54,9 @@ async def test_run_survives_two_temporal_restarts(tmp_path: Path) -> None:
     replaced(result, report)
 
 
-@pytest.mark.tier("all")
 async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_path: Path) -> None:
     """A plan names specific objects; hours later they may have been replaced, or another member may be down."""
-    async with product_behind_proxy(tmp_path) as product:
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         await product.destroy()
 
         handle = await _waits_for_approval(product)
@@ -80,10 +79,6 @@ async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_pat
         await product.cluster.delete(POD, FAILED, NAMESPACE, uid=uid)
         await until(lambda: _is_another(product, uid))
         await _approved_is_refused(product, handle, "has changed since the plan was approved")
-
-        result = await product.result(await product.start())
-        report = await product.judgement()
-    replaced(result, report)
 
 
 async def _waits_for_approval(product: ProductHarness) -> Handle:

@@ -9,6 +9,7 @@ import pytest
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
+from tests.attacks.labs import simulated
 from tests.support.another_user_cluster import AnotherUserCluster
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.product import (
@@ -22,14 +23,13 @@ from tests.support.product import (
 )
 from tests.support.stale_attempts import UTILITY, arrived
 
-pytestmark = [pytest.mark.needs("namespaces", "etcd-3.5")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
 
 
-@pytest.mark.tier("all")
 async def test_of_two_replacements_on_one_node_the_second_waits_and_both_end_well(tmp_path: Path) -> None:
     """The second replacement reports its wait, and waits before it changes anything in its own user cluster."""
     wipe = Held()
-    async with product_behind_proxy(tmp_path) as product:
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         other = Other(product)
         await other.set_up()
         product.set_proxy_rules(Rule(on(path=f"{UTILITY}/exec.*command=wipe&"), wipe))
