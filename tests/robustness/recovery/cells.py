@@ -1,5 +1,11 @@
 """The cells of a recovery's fault matrix: each step, on the path that reaches it, times each fault.
 
+Not every cell proves something new, and each costs a lease of waiting. So `WANTED` has the cells of this rule:
+
+- Every row gets the faults that test the idempotence of its own step (`OF_A_STEP`).
+- Every other fault tests code that all steps share: the retry policy, the fence, the janitor, and the continuation of a
+  run. It is injected once in each stage of a recovery (`STAGES`), in the step that leaves the most behind.
+
 To add a step, add a line to `STEPS`. The line names the requests that the faults hit, as regular expressions for
 `METHOD PATH` or for the command of an exec. If it names several, the faults are spread over them.
 """
@@ -8,7 +14,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
-from tests.robustness.cells import Cell, Effect, Fault, Row, Scenario, Way
+from tests.robustness.cells import Cell, Effect, Fault, Row, Scenario, Way, cells
 from tests.support.faults.proxy import command_of
 
 
@@ -84,11 +90,51 @@ STEPS = {
     },
     Way.INTERRUPTED: {"take_over_recovery": ("PUT .*/configmaps",)},
 }
+OF_A_STEP = (Fault.LOST, Fault.TWIN)
+"""The step is repeated after its effect, and a request of an earlier attempt takes effect after the step."""
 FAULTS = (
-    *(Fault.FAILS, Fault.LOST, Fault.KILLED, Fault.TWIN, Fault.CANCELLED),
+    *OF_A_STEP,
+    *(Fault.FAILS, Fault.KILLED, Fault.CANCELLED),
     *(Fault.TERMINATED, Fault.JANITOR, Fault.RESET, Fault.HTTP_403, Fault.DROPPED),
 )
 """The other faults test the Kubernetes client, which a recovery shares with a replacement."""
+STAGES = {
+    "before the switch": {
+        (Path.RESTORE, "examine_data"): (Fault.KILLED,),
+        (Path.RESTORE, "keep_source_snapshot"): (Fault.DROPPED,),
+        (Path.RESTORE, "restore_beside_old_data"): (Fault.FAILS, Fault.TERMINATED),
+        (Path.RESTORE, "stop_clients"): (Fault.HTTP_403,),
+        (Path.RESTORE, "stop_members"): (Fault.JANITOR, Fault.CANCELLED),
+        (Path.RESTORE, LAST_BEFORE_THE_SWITCH): (Fault.RESET,),
+    },
+    "after the switch": {
+        (Path.LOST_NODE, "renew_lost_volumes"): (Fault.TERMINATED,),
+        (Path.RESTORE, SWITCH): (Fault.KILLED, Fault.DROPPED),
+        (Path.UNDO, SWITCH): (Fault.JANITOR,),
+        (Path.RESTORE, "delete_recovery_pods"): (Fault.CANCELLED,),
+        (Path.RESTORE, "start_members"): (Fault.FAILS, Fault.TERMINATED),
+        (Path.RESTORE, "verify_recovery"): (Fault.RESET,),
+        (Path.RESTORE, "start_clients"): (Fault.HTTP_403, Fault.JANITOR),
+    },
+    "rollback": {
+        (Path.BACK, "discard_restored_data"): (Fault.DROPPED, Fault.KILLED),
+        (Path.BACK, "delete_recovery_pods"): (Fault.FAILS, Fault.CANCELLED),
+        (Path.BACK, "start_members"): (Fault.JANITOR,),
+        (Path.BACK, "start_clients"): (Fault.HTTP_403, Fault.RESET),
+        (Path.ADD_BACK, "remove_learner"): (Fault.TERMINATED,),
+    },
+    "without a switch": {
+        (Path.ADD, "examine_departed_data"): (Fault.DROPPED,),
+        (Path.ADD, "stop_departed_pods"): (Fault.KILLED,),
+        (Path.ADD, "confirm_departed_data"): (Fault.FAILS,),
+        (Path.ADD, "add_learner"): (Fault.TERMINATED,),
+        (Path.ADD, "start_learner"): (Fault.HTTP_403,),
+        (Path.ADD, "promote_learner"): (Fault.CANCELLED,),
+        (Path.ADD, "verify_added_members"): (Fault.RESET,),
+        (Path.DELETE, "delete_kept_data"): (Fault.JANITOR,),
+    },
+}
+"""The steps in which each stage gets the faults that are not `OF_A_STEP`."""
 ALSO_PASSES = {Path.HELD: Path.RESTORE, Path.LOST_NODE: Path.RESTORE, Path.BACK: Path.RESTORE}
 """A run on one of these paths also takes cells of the other path."""
 
@@ -132,10 +178,17 @@ def _step(path, name):
 
 
 ROWS = [_step(path, name) for path, steps in STEPS.items() for name in steps]
+CELLS = cells(ROWS, FAULTS)
+_ONCE_IN_A_STAGE = {step: faults for stage in STAGES.values() for step, faults in stage.items()}
+WANTED = [
+    cell
+    for cell in CELLS
+    if cell.fault in OF_A_STEP + _ONCE_IN_A_STAGE.get((cell.row.way, cell.row.activity), ())
+]
 
 
 def next_scenario(path, left, *, ends):
-    """Return one of the cells that are left for each step that a run on this path passes; None if the path has none.
+    """Return cells that are left for each step that a run on this path passes; None if the path has none.
 
     With `ends`, the last cell is one that may end the run before the switch.
     """
@@ -152,6 +205,7 @@ def next_scenario(path, left, *, ends):
         if (
             is_passed
             and is_in_time
+            and cell not in chosen
             and not cell.may_end
             and not any(_excludes(each, cell) for each in chosen)
         ):
@@ -160,5 +214,7 @@ def next_scenario(path, left, *, ends):
 
 
 def _excludes(one: Cell, other: Cell) -> bool:
-    """A step gets one fault in a run, and Temporal takes a second cancel for the first."""
-    return one.row.activity == other.row.activity or one.fault is other.fault is Fault.CANCELLED
+    """A step gets its own faults or one other fault in a run, and Temporal takes a second cancel for the first."""
+    if one.row.activity == other.row.activity:
+        return not (one.row == other.row and {one.fault, other.fault} == set(OF_A_STEP))
+    return one.fault is other.fault is Fault.CANCELLED

@@ -1,25 +1,16 @@
 """The lab's user cluster, which loses its quorum again for each recovery."""
 
 import asyncio
-import base64
-from contextlib import suppress
 
-from lab.client import LabError
-from lab.fixture.names import CONTAINER, DATA_DIRECTORY, NAMESPACE, REPLICAS, STATEFUL_SET, claim_of
+from lab.fixture.names import CONTAINER, NAMESPACE, REPLICAS, STATEFUL_SET, claim_of
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.record import Record
-from tests.robustness.recovery.judge import KEPT, SURVIVOR, Observed
+from tests.robustness.recovery.judge import SURVIVOR, Observed
 from tests.support.members_left import leave, listed
-from tests.support.recovery import workloads
-from tests.support.waiting import until
+from tests.support.recovery import KEPT, corrupt, lose_node, read, workloads, write
 
 RECORD = "kube-etcd-replacement-recovery"
 FIRST, SECOND, _ = REPLICAS
-WITHIN = 120.0
-
-
-def _encoded(text):
-    return base64.b64encode(text.encode()).decode()
 
 
 class LabCluster:
@@ -37,16 +28,13 @@ class LabCluster:
     async def lose_quorum(self, *, with_node):
         """Destroy two members; the second with its node. The last write is on no sound volume but the survivor's."""
         await self._write()
-        await self._lab.destroy_other(
-            NAMESPACE, FIRST, container=CONTAINER, directory=DATA_DIRECTORY, fault="corrupt-db"
-        )
+        await corrupt(self._product, FIRST)
         await self._write()
         if with_node:
-            await self._lose_node()
+            claim = await self._kube.get("persistentvolumeclaims", claim_of(SECOND), NAMESPACE)
+            self._lost = await lose_node(self._product, SECOND), claim["spec"]["volumeName"]
         else:
-            await self._lab.destroy_other(
-                NAMESPACE, SECOND, container=CONTAINER, directory=DATA_DIRECTORY, fault="corrupt-db"
-            )
+            await corrupt(self._product, SECOND)
         self.serving, self.can_undo = 0, not with_node
         self.old_data = (await self.observe()).in_use
 
@@ -57,23 +45,9 @@ class LabCluster:
         self.serving, self.can_undo = len(REPLICAS) - 1, False
 
     async def _write(self):
-        key = f"matrix/{len(self.acknowledged)}"
-
-        async def is_acknowledged():
-            with suppress(LabError):  # during an election
-                return await self._lab.call_etcd(SURVIVOR, "kv/put", {"key": _encoded(key), "value": ""})
-
-        await until(is_acknowledged, within=WITHIN)
+        key = str(len(self.acknowledged))
+        await write(self._product, SURVIVOR, key)
         self.acknowledged |= {key}
-
-    async def _lose_node(self):
-        node = (await self._kube.get("pods", SECOND, NAMESPACE))["spec"]["nodeName"]
-        claim = await self._kube.get("persistentvolumeclaims", claim_of(SECOND), NAMESPACE)
-        self._lost = node, claim["spec"]["volumeName"]
-        await self._lab.power_off(node)
-        # The node controller would take almost a minute to write this.
-        silent = {"type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown"}
-        await self._kube.patch("nodes", node, {"status": {"conditions": [silent]}}, subresource="status")
 
     async def reuse_lost_node(self):
         """Turn the node on again, and offer its volume to the next member that needs one."""
@@ -97,7 +71,8 @@ class LabCluster:
         ]
         running = frozenset(pod["metadata"]["name"] for pod in pods if container_runs(pod, CONTAINER))
         asked = sorted(running) if len(running) > 1 else []
-        answers = {pod: answer for pod, answer in await asyncio.gather(*map(self._read, asked)) if answer}
+        found = await asyncio.gather(*(read(self._product, pod) for pod in asked))
+        answers = {pod: answer for pod, answer in zip(asked, found, strict=True) if answer}
         members = await listed(self._product, SURVIVOR) if SURVIVOR in answers else []
         files = await self._lab.files()
         claims = await self._kube.list("persistentvolumeclaims", NAMESPACE)
@@ -117,16 +92,9 @@ class LabCluster:
             record=await self.record(),
             members={each.get("name", ""): each.get("isLearner", False) for each in members},
             starts={pod["metadata"]["name"]: _start_of(pod) for pod in pods},
-            keys={pod: _keys_in(answer) for pod, answer in answers.items()},
-            clusters=frozenset(answer["header"]["cluster_id"] for answer in answers.values()),
+            keys={pod: keys for pod, (_, keys) in answers.items()},
+            clusters=frozenset(cluster for cluster, _ in answers.values()),
         )
-
-    async def _read(self, pod):
-        with suppress(LabError, TimeoutError):
-            async with asyncio.timeout(2):
-                keys = {"key": _encoded("matrix/"), "range_end": _encoded("matrix0")}
-                return pod, await self._lab.call_etcd(pod, "kv/range", keys)
-        return pod, None
 
 
 def _place_of(pod):
@@ -140,7 +108,3 @@ def _start_of(pod):
     return pod["metadata"]["uid"], sum(
         each["restartCount"] for each in pod["status"].get("containerStatuses", [])
     )
-
-
-def _keys_in(answer):
-    return frozenset(base64.b64decode(each["key"]).decode() for each in answer.get("kvs", []))

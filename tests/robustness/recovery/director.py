@@ -22,7 +22,7 @@ ACTIONS = {Path.UNDO: Action.UNDO, Path.DELETE: Action.DELETE_OLD_DATA}
 ADDITIONS = (Path.ADD, Path.ADD_BACK)
 INTERRUPTION = Cell(next(row for row in ROWS if row.activity == "examine_data"), Fault.JANITOR)
 SPEAKER = "the director"
-POLL = 0.5
+POLL = 1.0
 
 
 class RecoveryRun(FaultyRun):
@@ -76,6 +76,17 @@ class RecoveryRun(FaultyRun):
 
     def _effect(self, cell):
         return self._once_off(cell, partial(cell.row.is_hit, cell.fault))
+
+    def _rules(self):
+        """The first rule that matches gets a request, which decides the order of the rules.
+
+        A twin is released by a request of the next step, which may be meant for that step's fault. And a step sends a
+        request again after its twin was held, but not after its answer was lost.
+        """
+        cells = sorted(
+            self._scenario.cells, key=lambda cell: (-ROWS.index(cell.row), cell.fault is Fault.LOST)
+        )
+        return [rule for cell in cells for rule in self._rules_of(cell)]
 
     def _rules_of(self, cell):
         if cell.fault is Fault.HTTP_403:

@@ -11,8 +11,8 @@ from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome
+from tests.support.recovery import KEPT
 
-KEPT = "/.replace-etcd-recovery-"
 LOST, SURVIVOR = "kube-etcd-1", "kube-etcd-2"
 
 

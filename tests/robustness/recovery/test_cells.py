@@ -1,27 +1,41 @@
-"""The fault matrix of a recovery has every step, and plays every cell."""
+"""The fault matrix of a recovery has every step and every fault, and its tests have every wanted cell."""
 
-from tests.robustness.cells import Fault, cells
-from tests.robustness.recovery.__main__ import ROUND
-from tests.robustness.recovery.cells import FAULTS, ROWS, STEPS, Path, next_scenario
-from tests.support.declared import OF_RECOVERY
-from workflows.recovery import addition, procedure
+import pytest
+
+from tests.robustness.cells import Fault
+from tests.robustness.recovery.cells import CELLS, FAULTS, OF_A_STEP, ROWS, STAGES, STEPS, WANTED, Path
+from tests.robustness.recovery.matrix import PARTS, scenarios_for
+from tests.support.declared import DECLARED, OF_RECOVERY
 
 
 def test_every_step_of_a_recovery_has_a_row():
     assert {row.activity for row in ROWS} == OF_RECOVERY, "add the step to STEPS in cells.py"
 
 
-def test_every_compensation_has_a_row_in_the_rollback():
-    assert list(STEPS[Path.BACK]) == [each.__name__ for each in procedure.COMPENSATIONS]
-    assert list(STEPS[Path.ADD_BACK]) == [each.__name__ for each in addition.COMPENSATIONS]
+def test_every_compensation_has_a_row_in_a_rollback():
+    compensations = {name for step in OF_RECOVERY for name in DECLARED[step].undo}
+    assert {*STEPS[Path.BACK], *STEPS[Path.ADD_BACK]} == compensations
 
 
-def test_rounds_play_every_cell_and_only_the_last_cell_may_end_a_run():
-    left = cells(ROWS, FAULTS)
-    for path, ends in ROUND * 2 * len(FAULTS):
-        if scenario := next_scenario(path, left, ends=ends):
-            assert [cell for cell in scenario.cells if cell.may_end] == list(scenario.cells[-1:]) * ends
-            assert len({cell.row.activity for cell in scenario.cells}) == len(scenario.cells)
-            assert [cell.fault for cell in scenario.cells].count(Fault.CANCELLED) <= 1
-            left = [cell for cell in left if cell not in scenario.cells]
+@pytest.mark.parametrize("stage", STAGES)
+def test_every_stage_gets_every_fault(stage):
+    assert {cell.fault for cell in WANTED if (cell.row.way, cell.row.activity) in STAGES[stage]} == set(
+        FAULTS
+    )
+
+
+def test_every_wanted_cell_belongs_to_one_lab_of_one_test():
+    of_tests = [cell for part in PARTS.values() for cells in part for cell in cells]
+    assert sorted(cell.name for cell in of_tests) == sorted(cell.name for cell in WANTED)
+
+
+def test_scenarios_have_every_cell_and_only_the_last_cell_may_end_a_run():
+    left = CELLS
+    while scenarios := scenarios_for(left):
+        cells = scenarios[0].cells
+        assert not any(cell.may_end for cell in cells[:-1])
+        others = [cell.row.activity for cell in cells if cell.fault not in OF_A_STEP]
+        assert all([cell.row.activity for cell in cells].count(step) == 1 for step in others)
+        assert [cell.fault for cell in cells].count(Fault.CANCELLED) <= 1
+        left = [cell for cell in left if cell not in cells]
     assert left == []

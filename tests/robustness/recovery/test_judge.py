@@ -7,7 +7,8 @@ import pytest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome
-from tests.robustness.recovery.judge import KEPT, Observed, Recovery, judge
+from tests.robustness.recovery.judge import Observed, Recovery, judge
+from tests.support.recovery import KEPT
 from tests.support.scripted_recovery import PODS, recovery_record
 
 CLIENT = "statefulsets", "kube-apiserver"
