@@ -13,7 +13,7 @@ from temporalio import activity
 
 from replace_etcd.audit.completion import complete_audit
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
-from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, Unreachable
+from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
 from replace_etcd.models.janitor import (
     JanitorAction,
@@ -186,6 +186,9 @@ class JanitorActivities:
         user_cluster = config_map["metadata"]["namespace"]
         try:
             record = Record.from_data(config_map.get("data") or {})
+        except UnknownRecord as error:
+            activity.logger.error(str(error))
+            return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE, reason=str(error))
         except (ValidationError, KeyError) as error:
             why = f"ConfigMap {user_cluster}/{self._tools.settings.record} is no valid record ({error}); {BY_HAND}"
             activity.logger.error(why)

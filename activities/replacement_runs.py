@@ -71,4 +71,5 @@ class ReplacementRunActivities:
             raise ApplicationError(
                 still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
             ) from None
-        return ReplacementEnded(outcome=ending.outcome or Outcome.REFUSED, reason=ending.reason)
+        outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
+        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, reason=ending.reason)

@@ -120,6 +120,10 @@ class RemovalForgotten(LockLost):
     """The workflow was reset to before the member's removal, but the record shows the removal: read the state again."""
 
 
+class UnknownRecord(LockLost, ValueError, released_as="LockLost"):
+    """A newer release has written the record, with a phase or another value whose meaning this release cannot know."""
+
+
 class EarlierChangesUnknown(ReplacementError, released_as="MoreToPutBack"):
     """An earlier run may have made changes that this run does not know of: read the record before restoring."""
 

@@ -116,7 +116,7 @@ async def _of_ended(services: Services, found: FoundRun) -> ReplacementState:
     result = ending.result
     update: dict[str, object] = {"outcome": ending.outcome, "reason": ending.reason, "result": result}
     if result is not None:
-        update |= {"steps": result.steps} | _from_plan(result.plan)
+        update |= {"outcome": result.outcome, "steps": result.steps} | _from_plan(result.plan)
     return state.model_copy(update=update)
 
 

@@ -18,6 +18,7 @@ from temporalio.client import WorkflowHistory
 
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal.encrypted_history import decrypt
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption
@@ -148,7 +149,7 @@ class _HistoryReader:
         yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
 
     def _finished(self, event: HistoryEvent, result: dict[str, Any], reason: str = "") -> AuditEvent:
-        outcome = Outcome(result["outcome"]) if "outcome" in result else None
+        outcome = member_of(Outcome, result["outcome"]) if "outcome" in result else None
         rest = {key: value for key, value in result.items() if key not in ("steps", "plan")}
         data = {"reason": result.get("reason") or reason} | ({"result": rest} if outcome else {})
         return self._event(event, EventKind.FINISHED, outcome, **data)

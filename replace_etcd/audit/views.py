@@ -12,6 +12,7 @@ from replace_etcd.models.notice import recovery_in_words
 from replace_etcd.models.plan import Member, Plan
 from replace_etcd.models.request import FreeText
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
+from replace_etcd.models.shown import to_show
 
 ENDS = (EventKind.FINISHED, EventKind.INTERRUPTED)
 NOT_RECORDED = "not recorded"
@@ -184,7 +185,7 @@ def _request(events: Sequence[AuditEvent]) -> dict[str, Any]:
 
 
 def _plan(planned: AuditEvent | None) -> Plan | None:
-    return Plan.model_validate(planned.data["plan"]) if planned and planned.data.get("plan") else None
+    return to_show(Plan, planned.data["plan"]) if planned and planned.data.get("plan") else None
 
 
 def _members_after(steps: Sequence[StepView], end: AuditEvent | None) -> list[Member]:

@@ -6,8 +6,8 @@ from typing import Any
 
 from pydantic import Field
 
-from replace_etcd.models import Message
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.shown import Shown
 
 
 class EventKind(StrEnum):
@@ -41,7 +41,7 @@ ANSWERS = (
 )
 
 
-class AuditEvent(Message):
+class AuditEvent(Shown):
     """One event of one run. Its `key` is unique within the run, so that a duplicate is recognised.
 
     `user_cluster`, `replica`, `incident` and `outcome` are set if they apply to the event, and serve to filter lists.

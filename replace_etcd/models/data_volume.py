@@ -6,7 +6,12 @@ documents the attributes.
 
 from typing import Any, ClassVar, Literal
 
+from pydantic import ConfigDict, model_validator
+
 from replace_etcd.models import Message
+
+KINDS = ("hostPath", "emptyDir")
+"""The values of `kind`, which a claim does not have."""
 
 
 class Claim(Message):
@@ -21,6 +26,14 @@ class Claim(Message):
     member would then rejoin without its votes."""
     outlives_pod: ClassVar[bool] = True
     """Whether the data stays when the pod is deleted. Only then is there something to wipe, or to restart a pod on."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _has_no_kind(cls, data: Any) -> Any:
+        """Unknown fields are ignored, so a newer release's kind of volume would be taken for a claim."""
+        if isinstance(data, dict) and "kind" in data:
+            raise ValueError(f"a volume of the kind {data['kind']} is no claim")
+        return data
 
     def __str__(self) -> str:
         return self.name
@@ -68,6 +81,18 @@ class EmptyDir(Message):
     def source(self) -> dict[str, Any]:
         """Another, empty directory."""
         return {"emptyDir": {}}
+
+
+class UnknownVolume(Claim):
+    """A newer release's kind of volume. No JSON is valid for it: only `shown.py` creates it, for display."""
+
+    model_config = ConfigDict(extra="allow")
+
+    kind: str
+    name: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}".strip()
 
 
 PodVolume = HostPath | EmptyDir

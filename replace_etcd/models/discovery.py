@@ -6,7 +6,9 @@ from enum import StrEnum
 from pydantic import Field
 
 from replace_etcd.models import Input, Message
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.request import Namespace
+from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import IfSet
 from replace_etcd.models.variants import Joining, joining_for
@@ -98,11 +100,14 @@ class DiscoveryResult(StepResult):
     etcds: list[HostedEtcd] = []
     not_seen: list[str] = []
     """What the worker has no permission to read, each with its remedy."""
+    cluster: IfSet[ClusterIdentity | None] = None
 
 
-class Discovery(Message):
+class Discovery(Shown):
     """The result of `DiscoverEtcd`."""
 
     etcds: list[HostedEtcd] = []
     not_seen: list[str] = []
+    cluster: IfSet[ClusterIdentity | None] = None
+    """The worker's cluster; None from a worker of release 0.3.0 or older."""
     made_at: datetime

@@ -16,6 +16,7 @@ from replace_etcd.models.plan import Backup
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.request import FreeText, Namespace
 from replace_etcd.models.result import Outcome, Step
+from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import Fence, StepResult
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
@@ -77,7 +78,7 @@ class Restored(Message):
     """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
 
 
-class RestoreResult(Message):
+class RestoreResult(Shown):
     """The result: every record that was checked."""
 
     records: list[Restored] = []

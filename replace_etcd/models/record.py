@@ -4,16 +4,19 @@ The record is the lock against a second replacement, the state of the fence agai
 for a person if Temporal is lost.
 """
 
+import json
 from datetime import datetime
 from typing import Self
 
-from pydantic import Field
+from pydantic import Field, ValidationError
 
+from replace_etcd.errors import UnknownRecord
 from replace_etcd.models import Successor
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.shown import to_show, unknown_values
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
 RECORD = "record.json"
@@ -93,6 +96,21 @@ class Record(Successor):
 
     @classmethod
     def from_data(cls, data: dict[str, str]) -> Self:
-        """Read the record from the data of a ConfigMap."""
+        """Read the record from the data of a ConfigMap; `UnknownRecord` if a newer release has written it."""
         for_people = {"by_hand": data.get(BY_HAND, ""), "taken_by_hand": data.get(TAKEN_BY_HAND, "")}
-        return cls.model_validate_json(data[RECORD]).model_copy(update=for_people)
+        try:
+            return cls.model_validate_json(data[RECORD]).model_copy(update=for_people)
+        except ValidationError as error:
+            is_json = error.errors()[0]["type"] != "json_invalid"
+            if not (unknown := is_json and unknown_values(cls, json.loads(data[RECORD]))):
+                raise
+        raise UnknownRecord(
+            f"the record of {cls.to_show(data).workflow_id} is left as it is: it has the"
+            f" {' and the '.join(dict.fromkeys(unknown))}, which this release does not know."
+            " A newer release has written the record, so upgrade replace-etcd and its workers"
+        )
+
+    @classmethod
+    def to_show(cls, data: dict[str, str]) -> Self:
+        """Read the record only for display, with the values that this release does not know."""
+        return to_show(cls, json.loads(data[RECORD]))

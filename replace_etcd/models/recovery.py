@@ -4,10 +4,11 @@ from enum import StrEnum
 from typing import Annotated, Any, Self
 
 from pydantic import Field, StringConstraints, model_validator
+from pydantic.json_schema import SkipJsonSchema
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.addition import Addition
-from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath
+from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.request import (
     WRITABLE,
     Approval,
@@ -99,7 +100,7 @@ class RecoveryMember(Message):
     peer_url: str
     """Empty until the examination, if the pod template does not show the URL."""
     client_url: str = ""
-    volume: HostPath | Claim | EmptyDir
+    volume: HostPath | Claim | EmptyDir | SkipJsonSchema[UnknownVolume]
     data_path: str
     log_path: str = ""
     node: str = ""

@@ -4,9 +4,11 @@ from datetime import datetime
 from enum import StrEnum
 
 from replace_etcd.models import Message
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
+from replace_etcd.models.shown import Shown, is_known
 from replace_etcd.models.target import IfSet
 
 
@@ -47,7 +49,7 @@ class Step(Message):
     error: str = ""
 
 
-class ReplacementResult(Message):
+class ReplacementResult(Shown):
     """The result of `ReplaceEtcdReplica`. If the workflow fails, its error has this model as the only detail."""
 
     outcome: Outcome
@@ -68,6 +70,11 @@ class ReplacementResult(Message):
     resumed_from: Phase | None = None
     plan: Plan | None = None
 
+    @property
+    def outcome_to_act_on(self) -> Outcome:
+        """The outcome for a worker that decides by it: a newer release's outcome counts as the worst one."""
+        return self.outcome if is_known(self.outcome) else Outcome.LEFT_INCOMPLETE
+
 
 def one_line(reason: str) -> str:
     """Join a reason of several lines into one line, with semicolons."""
@@ -85,10 +92,10 @@ class Overview(Message):
     """For the run of many replicas: the run id of each running replacement, by its workflow id."""
 
 
-class Progress(Message):
+class Progress(Shown):
     """The answer to the query `progress`. `reason` says why the replacement waits, or why it ended.
 
-    `diagnosis`, `verdicts`, `actions` and `drained` are copied from the plan.
+    `cluster`, `diagnosis`, `verdicts`, `actions` and `drained` are copied from the plan.
     """
 
     phase: Phase
@@ -101,6 +108,7 @@ class Progress(Message):
     choices: list[str] = []
     deadline: datetime | None = None
     reason: str = ""
+    cluster: IfSet[ClusterIdentity | None] = None
     diagnosis: IfSet[EtcdDiagnosis | None] = None
     verdicts: list[Check] = []
     actions: list[str] = []

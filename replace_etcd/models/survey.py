@@ -7,8 +7,10 @@ from enum import StrEnum
 from pydantic import Field
 
 from replace_etcd.models import Input, Message
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.request import Namespace, NodeName
+from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import IfSet
 
@@ -114,9 +116,10 @@ class SurveyResult(StepResult):
     """The number of etcd clusters before the filters `node` and `failed`."""
     not_seen: list[str] = []
     """A message, with a remedy, for everything that the worker may not read or did not list."""
+    cluster: IfSet[ClusterIdentity | None] = None
 
 
-class Survey(Message):
+class Survey(Shown):
     """The result of `SurveyEtcd`."""
 
     etcds: list[SurveyedEtcd] = []

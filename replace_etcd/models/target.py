@@ -12,9 +12,10 @@ from datetime import timedelta
 from typing import Annotated, Any, Self, TypeVar
 
 from pydantic import Field
+from pydantic.json_schema import SkipJsonSchema
 
 from replace_etcd.models import Message
-from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume
+from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume, UnknownVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 
@@ -114,7 +115,7 @@ class StatefulSetPart(Message):
     claim_uid: str
     claim_is_exclusive: bool = False
     """Whether the claim is ReadWriteOncePod, so that no second Pod can mount it."""
-    pod_volume: IfSet[PodVolume | None] = None
+    pod_volume: IfSet[PodVolume | SkipJsonSchema[UnknownVolume] | None] = None
     """The hostPath or emptyDir that has the data, if no claim has it. Code uses `data_volume` instead."""
 
     @property

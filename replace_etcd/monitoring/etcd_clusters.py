@@ -5,6 +5,7 @@ from collections import Counter
 from temporalio.client import Client
 
 from replace_etcd.etcd.quorum import tolerance
+from replace_etcd.models.shown import is_known
 from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Health, Survey, SurveyedEtcd, SurveyRequest
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal.worker_queries import ask_worker
@@ -55,4 +56,5 @@ def state(etcd: SurveyedEtcd) -> str:
         return NO_QUORUM
     if failed and spare == 0:
         return NO_TOLERANCE
-    return UNKNOWN if health[Health.UNKNOWN] else DEGRADED if failed else HEALTHY
+    is_unknown = health[Health.UNKNOWN] or not all(map(is_known, health))
+    return UNKNOWN if is_unknown else DEGRADED if failed else HEALTHY

@@ -13,6 +13,7 @@ from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as WHOLE_NODE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.result import Outcome, Progress, Step
+from replace_etcd.models.shown import member_of
 from replace_etcd.monitoring.figures import DAY, Run, figures
 from replace_etcd.monitoring.gauges import Reading
 from replace_etcd.temporal import replacements
@@ -89,7 +90,7 @@ def _run(run: WorkflowExecution, steps: Sequence[Step]) -> Run:
         started_at=run.start_time,
         ended_at=run.close_time,
         phase=attributes.get(PHASE) or Phase.PREFLIGHT,
-        outcome=Outcome(outcome) if outcome else None,
+        outcome=member_of(Outcome, outcome) if outcome else None,
         steps=steps,
         user_cluster=attributes.get(USER_CLUSTER) or "",
     )

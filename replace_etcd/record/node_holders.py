@@ -13,7 +13,7 @@ from enum import Enum
 from pydantic import ValidationError
 
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, Object
-from replace_etcd.errors import Forbidden, Invalid
+from replace_etcd.errors import Forbidden, Invalid, UnknownRecord
 from replace_etcd.kubernetes.edits.cordon import (
     HOLDER_PREFIX,
     RUN_PREFIX,
@@ -97,7 +97,7 @@ async def examine_holder(tools: Toolbox, node: Object, user_cluster: str) -> Hol
     """Find out what has become of a holder of the node. Read-only."""
     try:
         return Holder(user_cluster, *await _state_of(tools, node, user_cluster))
-    except Forbidden as error:
+    except (Forbidden, UnknownRecord) as error:
         return Holder(user_cluster, HolderState.UNKNOWN, f"its state cannot be read: {error}")
     except (ValidationError, KeyError):
         return Holder(user_cluster, HolderState.UNKNOWN, "its record, or the node's annotation, is malformed")

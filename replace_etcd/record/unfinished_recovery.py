@@ -6,7 +6,7 @@ Its etcd may look merely scaled to 0. Scaled up with only some volumes switched,
 from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, Object
-from replace_etcd.errors import Forbidden
+from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
@@ -40,6 +40,13 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
     try:
         config_map = await tools.cluster.get(CONFIG_MAP, record_name, namespace)
         record = Record.from_data(config_map["data"]) if config_map else None
+    except UnknownRecord as error:
+        return UnfinishedRecovery(
+            f"a recovery may hold {namespace}/{name}: {error}",
+            WayOut(
+                sentence=f"do not scale {name} yourself; continue with the release that has begun the recovery"
+            ),
+        )
     except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
         record = None
     if record and record.recovery and record.recovery.stateful_set == name and record.furthest in STATES:

@@ -158,7 +158,7 @@ async def _record(tools: Toolbox, found: ExaminedEtcd) -> Record | None:
     """Return the record of an unfinished replacement in this cluster, if there is one that can be read."""
     try:
         config_map = await tools.cluster.get(CONFIG_MAP, tools.settings.record, found.etcd.namespace)
-        record = Record.from_data(config_map["data"]) if config_map else None
+        record = Record.to_show(config_map["data"]) if config_map else None
     except (Forbidden, KeyError, ValueError):  # the preflight of `plan` and `start` reports both cases
         return None
     return record if record and any(each.pod == record.replica for each in found.surveyed.members) else None

@@ -47,6 +47,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+from replace_etcd.models.shown import is_known
 from replace_etcd.temporal import any_id
 from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, prefix_of
 from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX, REPLACEMENT_TYPE, type_of
@@ -71,7 +72,7 @@ NEXT_ATTEMPT = "waits for its next attempt"
 
 @dataclass(frozen=True)
 class Ending:
-    """How a run ended; `outcome` is None if the run failed without one."""
+    """How a run ended; `outcome` is None if the run failed without one, or has one of a newer release."""
 
     outcome: Outcome | None
     reason: str
@@ -394,7 +395,14 @@ async def ending(run: Handle) -> Ending:
                 Outcome.CANCELLED, "cancelled before the switch; this run's changes are rolled back"
             )
         return _failed(error.cause)
-    return Ending(result.outcome, result.reason, result)
+    return _with_result(result, result.reason)
+
+
+def _with_result(result: ReplacementResult, reason: str) -> Ending:
+    if is_known(result.outcome):
+        return Ending(result.outcome, reason, result)
+    unknown = f"the run has ended as `{result.outcome}`, an outcome that this release does not know"
+    return Ending(None, f"{unknown}: {reason}" if reason else unknown, result)
 
 
 async def _is_recovery(run: Handle) -> bool:
@@ -413,7 +421,7 @@ def _failed(cause: BaseException | None) -> Ending:
         return Ending(None, str(cause))
     result = _detail(cause)
     if result is not None:
-        return Ending(result.outcome, cause.message, result)
+        return _with_result(result, cause.message)
     return Ending(None, cause.message, bad_input=cause.type == "InvalidInput")
 
 

@@ -18,7 +18,7 @@ from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.api.site import render
-from replace_etcd.api.site.shown_run import QUESTIONS, title_of
+from replace_etcd.api.site.shown_run import QUESTIONS, state_of_question, title_of
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
@@ -104,7 +104,7 @@ async def _add_running(runs: Runs, services: Services) -> None:
         return
     # The run of a whole node does not publish its phase, so only its query tells whether it waits.
     asked = [run for run in running if run.workflow_type == failed_replicas.WORKFLOW_TYPE]
-    waiting = [run for run in running if _phase(run) in WAITING]
+    waiting = [run for run in running if _may_wait(run)]
     needs = await asyncio.gather(*(_ask(run, services) for run in (*asked, *waiting[:MOST_QUERIES])))
     runs.needs += [*filter(None, needs), *(_by_phase(run, services) for run in waiting[MOST_QUERIES:])]
 
@@ -115,7 +115,7 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
         return Need(run.run_id, _title(run, services), "no worker answers", "bad")
     if progress.waiting_for is None:
         return None
-    state, tone = QUESTIONS[progress.waiting_for]
+    state, tone = state_of_question(progress.waiting_for)
     why = one_line(progress.reason) or (progress.diagnosis.summary if progress.diagnosis else "")
     return Need(run.run_id, _title(run, services), state, tone, progress.waiting_since, why)
 
@@ -123,6 +123,11 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
 def _by_phase(run: WorkflowExecution, services: Services) -> Need:
     state, tone = QUESTIONS["approval" if _phase(run) == Phase.WAITING_FOR_APPROVAL else "resolve"]
     return Need(run.run_id, _title(run, services), state, tone)
+
+
+def _may_wait(run: WorkflowExecution) -> bool:
+    """In a phase of a newer release, only the query tells whether the run waits."""
+    return _phase(run) in WAITING or _phase(run) not in (None, *Phase)
 
 
 def _phase(run: WorkflowExecution) -> str | None:

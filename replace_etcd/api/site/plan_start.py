@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pydantic import ValidationError
+
 from replace_etcd.api import idempotent_start
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.idempotent_start import Key
@@ -70,4 +72,9 @@ def _request_of(plan: ShownRun) -> ReplacementRequest | None:
     # Not the node: a run may move the pod away from a dead node, and would then refuse its own result.
     shown = {"failed_replica": target.replica, "require_approval": True}
     asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
-    return ReplacementRequest.model_validate(asked | shown)
+    try:
+        return ReplacementRequest.model_validate(asked | shown)
+    except (
+        ValidationError
+    ):  # a newer release has made the plan, with an option that this release cannot pass on
+        return None

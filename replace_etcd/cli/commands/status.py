@@ -14,6 +14,7 @@ from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending, print_heading, print_progress, print_steps
 from replace_etcd.cli.render.text import new_console
+from replace_etcd.models.phase import Phase
 from replace_etcd.temporal import replacements, search_attributes
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
@@ -59,6 +60,9 @@ async def status(*, name: Name, as_json: options.AsJson = False) -> int:
 
 
 def _suspension(described: WorkflowExecutionDescription) -> str:
+    phase = described.typed_search_attributes.get(search_attributes.PHASE)
+    if phase not in (None, *Phase):
+        return f"{described.id} is suspended in the phase {phase}: continue it with the newer release that started it"
     standing = attend.standing_of(described)
     commands = attend.how_to_go_on(described, can_roll_back=standing.changes is not Changes.IRREVERSIBLE)
     return f"{standing.words}\n{commands}"
