@@ -198,6 +198,10 @@ async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Even
         log.warning("no janitor looks after interrupted replacements", reason=problem)
 
 
+see_to_schedule = ensure_schedule
+"""The name in 0.2.0. `compat.py` cannot add it, because this module is imported before the package."""
+
+
 async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> None:
     """Check that Temporal and the API server respond, then run the worker until SIGTERM or SIGINT."""
     log = structlog.get_logger()

@@ -1,6 +1,6 @@
 """Every name of an earlier release that has changed since: modules, classes, functions, members and keywords.
 
-No other module knows these names, and the product itself never uses them. tests/compatibility/README.md says which
+No other module but `worker.py` knows such a name, and the product itself never uses them. docs/contract.md says which
 names are public. This module is imported with the package, so it imports other modules only when an old method runs.
 """
 
