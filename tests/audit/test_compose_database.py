@@ -27,15 +27,15 @@ def test_database_is_healthy_once_initialised_and_accepts_the_audit_passwords(
         held.bind(("127.0.0.1", 0))  # reserves the port
         port = held.getsockname()[1]
         probe = {"PATH": path, "PGPORT": str(port)}
-        early = subprocess.run(health, env=probe, capture_output=True, text=True, check=False)
+        early = subprocess.run(health, env=probe, capture_output=True, text=True, check=False, timeout=60)
         assert "no response" in early.stdout, "the server answers on its socket only"
         held.close()
         postgres.open_port(url, port)
-        subprocess.run(health, env=probe, check=True, capture_output=True)
+        subprocess.run(health, env=probe, check=True, capture_output=True, timeout=60)
 
         folder = url.partition("host=")[2]
         create = probe | PASSWORDS | {"PGHOST": folder, "PGUSER": postgres.OWNER}
-        subprocess.run(["sh", ROOT / "deploy/compose/create-audit.sh"], env=create, check=True)
+        subprocess.run(["sh", ROOT / "deploy/compose/create-audit.sh"], env=create, check=True, timeout=60)
         for name in ("audit-schema", "worker", "api"):
             sign_in(SERVICES[name]["environment"], port, monkeypatch)
 

@@ -258,7 +258,7 @@ def test_compose_init_script_creates_the_roles_and_the_database(server: str) -> 
     path = f"{postgres.binaries()}:{os.environ['PATH']}"
     where = {"PATH": path, "PGHOST": server.partition("host=")[2], "PGUSER": postgres.OWNER}
     for _ in range(2):  # the second time changes nothing
-        subprocess.run(["sh", script], env=passwords | where, check=True)
+        subprocess.run(["sh", script], env=passwords | where, check=True, timeout=60)
     url = server.replace("owner@/postgres?", "{}@/replace_etcd_audit?")
     engine = schema.engine_of(url.format("replace_etcd_owner"))
     AuditStore.open(url.format("replace_etcd_owner")).close()
@@ -282,7 +282,7 @@ def test_appends_of_several_processes_make_one_chain(url: str) -> None:
     forkserver.set_forkserver_preload(
         [__name__]
     )  # importing this module takes a process longer than appending
-    several = [forkserver.Process(target=append_many, args=(url, name, 10)) for name in "abc"]
+    several = [forkserver.Process(target=append_many, args=(url, name, 10), daemon=True) for name in "abc"]
     for process in several:  # they also migrate at once
         process.start()
     for process in several:
@@ -300,11 +300,11 @@ def test_concurrent_claims_of_a_key_start_one_run(store: AuditStore) -> None:
     def ask() -> None:
         claims.append(store.claim("INC-7", "pager", "digest", "plan-etcd.x"))
 
-    several = [threading.Thread(target=ask) for _ in range(8)]
+    several = [threading.Thread(target=ask, daemon=True) for _ in range(8)]
     for thread in several:
         thread.start()
     for thread in several:
-        thread.join()
+        thread.join(60)
     assert sorted(claim.is_ours for claim in claims) == [False] * 7 + [True]
     store.remember("INC-7", "pager", "digest", "plan-etcd.x", "run-1")
     assert store.remember("INC-7", "pager", "digest", "plan-etcd.x", "run-2").run_id == "run-1"

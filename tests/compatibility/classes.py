@@ -1,13 +1,17 @@
-"""The public classes of the product, with their public methods and fields. README.md says what is public."""
+"""The public Python names of the product, and the members of its public classes. README.md says what is public."""
 
 import ast
 import importlib
 import pkgutil
+import re
 import sys
 from functools import cache
 from pathlib import Path
 
+from tests.support.documents import section
+
 PACKAGES = ("activities", "replace_etcd", "workflows")
+OF_CLASSES = ("activities/**/*.py", "workflows/**/*.py")
 
 
 def modules():
@@ -19,14 +23,40 @@ def modules():
                 yield module.name
 
 
-def public_classes():
-    """The members of each class, separated by spaces, by `module.Class`."""
+def listed_in(contract):
+    """The names that the contract lists as public, by module; and the members of each class among them."""
+    imports, members = {}, {}
+    for path in re.findall(r"^- `([\w.]+)`", section(contract, "Python names"), re.MULTILINE):
+        module, _, name = path.rpartition(".")
+        imports.setdefault(module, []).append(name)
+        if isinstance(found := getattr(importlib.import_module(module), name), type):
+            members[path] = " ".join(sorted(_members(found)))
+    return imports, members
+
+
+def importable_in(source):
+    """The public names of a release up to 0.3.0 by module, from its source; `classes.json` has further classes."""
     found = {}
-    for name in modules():
-        module = importlib.import_module(name)
-        for kind in _public(_definitions(name)):
-            found[f"{name}.{kind}"] = " ".join(sorted(_members(getattr(module, kind))))
+    for pattern in ("worker.py", "replace_etcd/settings.py", "replace_etcd/models/*.py", *OF_CLASSES):
+        for path in source.glob(pattern):
+            module = ".".join(path.relative_to(source).with_suffix("").parts).removesuffix(".__init__")
+            statements = ast.parse(path.read_text()).body
+            wanted = [
+                each for each in statements if pattern not in OF_CLASSES or isinstance(each, ast.ClassDef)
+            ]
+            found[module] = sorted(_public({name for each in wanted for name in _bound_by(each)}))
     return found
+
+
+def _bound_by(statement):
+    match statement:
+        case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef():
+            return [statement.name]
+        case ast.Assign(targets=targets):
+            return [node.id for target in targets for node in ast.walk(target) if isinstance(node, ast.Name)]
+        case ast.AnnAssign(target=ast.Name(id=name)):
+            return [name]
+    return []
 
 
 def missing(released):

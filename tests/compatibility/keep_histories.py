@@ -13,6 +13,7 @@ from pathlib import Path
 from tests.compatibility.kept import HISTORIES, RELEASES, attributes, features, histories_of, history
 
 FROM_THE_LAB = "lab_"
+WITH_A_LOWER_LIMIT = "replica_is_refused_if_the_state_has_no_room"
 
 
 def pairs(history):
@@ -38,13 +39,13 @@ def pairs(history):
 
 
 def what_it_shows(name, content):
-    """Each replacement in the lab counts, since its target has other optional fields."""
+    """Each replacement and recovery in the lab counts, since its target has other optional fields."""
     recorded = history(name, content)
-    if attributes(recorded, "workflow_execution_continued_as_new"):
-        return set()  # its test has lowered the limit of events; the history that follows it does replay
+    if attributes(recorded, "workflow_execution_continued_as_new") or name.startswith(WITH_A_LOWER_LIMIT):
+        return set()  # its test has lowered a limit; the history that follows a continuation does replay
     shown = features(recorded)
-    if name.startswith(FROM_THE_LAB) and "activity remove_member" in shown:
-        shown.add(name)
+    if name.startswith(FROM_THE_LAB) and shown & {"activity remove_member", "activity plan_recovery"}:
+        shown.add(name if "activity remove_member" in shown else recorded.run_id)
     return shown | pairs(recorded)
 
 

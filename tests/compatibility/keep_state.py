@@ -74,10 +74,11 @@ class Replacements:
         self._product = product
 
     async def run(self):
-        """Run all of them, one after the other."""
+        """Run all of them; the one that is not disturbed comes last."""
         await user_cluster.make_node(self._product.kube, user_cluster.SHARED_NODE)
-        for namespace, at in INTERRUPTIONS.items():
-            await self._interrupt(namespace, Interruption(*at))
+        await asyncio.gather(
+            *(self._interrupt(name, Interruption(*at)) for name, at in INTERRUPTIONS.items())
+        )
         await (await self._hold("uc-held")).terminate("a test")
         left = await self._hold("uc-left-incomplete")
         await self._command("resolve", "abandon", "uc-left-incomplete", "--reason", "tomorrow")
@@ -139,8 +140,9 @@ class Replacements:
 
     async def _start(self, namespace, **fields):
         request = {"user_cluster": namespace, "requested_by": "ann", "incident": "INC-77", **fields}
-        await self._command("start", "--input", json.dumps(request))
-        return self._product.client.get_workflow_handle(f"replace-etcd.{namespace}")
+        return await self._product.client.start_workflow(
+            "ReplaceEtcdReplica", request, id=f"replace-etcd.{namespace}", task_queue="replace-etcd"
+        )
 
 
 async def answers_of(product, commands, **environment):

@@ -11,13 +11,19 @@ from temporalio.client import WorkflowHistory
 
 HISTORIES, STATE, SURFACE = (Path(__file__).parent / name for name in ("histories", "state", "surface"))
 RELEASES = sorted(folder.name for folder in STATE.iterdir())
+LOCAL_STATE = ".local/state/replace-etcd/local"
 KEY_FILE = f"compatibility {base64.b64encode(bytes(range(32))).decode()}\n"
 """The key of the encrypted histories, which hold only data of the lab."""
 
 
-def stored_by(release):
+def stored_by(release, folder=""):
     """The content of each file of its stored state, by name."""
-    return {path.stem: lzma.decompress(path.read_bytes()) for path in (STATE / release).glob("*.xz")}
+    return {path.stem: lzma.decompress(path.read_bytes()) for path in (STATE / release / folder).glob("*.xz")}
+
+
+def releases_with(folder):
+    """The releases whose stored state has this folder."""
+    return [release for release in RELEASES if (STATE / release / folder).exists()]
 
 
 def histories_of(release):
@@ -50,11 +56,25 @@ def features(history):
     scheduled = attributes(history, "activity_task_scheduled")
     return {
         f"{started.workflow_type.name} {_end_of(history)}",
+        *(f"RecoverEtcd {action} {_end_of(history)}" for action in _actions_of(started, scheduled)),
         *(["continued"] if started.continued_execution_run_id else []),
         *(f"activity {each.activity_type.name}" for each in scheduled),
         *(f"patch {each}" for each in patch_ids(history)),
         *(payload.metadata["encoding"].decode() for each in scheduled for payload in each.input.payloads),
     }
+
+
+def _actions_of(started, scheduled):
+    """What a recovery was asked to do, or `addition` if it found that members had only left."""
+    if started.workflow_type.name != "RecoverEtcd" or not scheduled:
+        return []
+    request, names = (
+        json.loads(started.input.payloads[0].data),
+        {each.activity_type.name for each in scheduled},
+    )
+    if "examine_departed_data" in names and "examine_data" not in names:
+        return ["addition"]
+    return ["from_snapshot" if request.get("from_snapshot") else request.get("action", "restore")]
 
 
 def _end_of(history):

@@ -4,12 +4,10 @@ The programs themselves are asked, so that their modules may change: the command
 what it registers with Temporal, the API for its OpenAPI description.
 """
 
-import ast
 import asyncio
 import hashlib
 import importlib
 import json
-import pkgutil
 import re
 import sys
 import tempfile
@@ -20,15 +18,16 @@ from pydantic_settings import BaseSettings
 from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 
-from tests.compatibility import classes
+from tests.compatibility import classes, values
 from tests.compatibility.kept import SURFACE
-from tests.support.product import product_on_model, until
+from tests.support.documents import page
+from tests.support.product import WITHIN, product_on_model, until
 
 NOT_KEPT = {"description", "title", "summary", "examples", "example", "operationId", "tags", "info"}
 
 
 async def read(directory):
-    """Everything but the imports, by the name of its file."""
+    """What the programs offer, by the name of its file."""
     async with product_on_model(directory) as product:
         worker, http, cli = await asyncio.gather(of_the_worker(product), of_the_api(product), of_the_cli())
     return {"worker": worker, "http": http, "cli": cli, "settings": of_the_settings()}
@@ -39,7 +38,7 @@ async def of_the_cli():
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "tests.compatibility.describe_cli", stdout=asyncio.subprocess.PIPE
     )
-    out, _ = await process.communicate()
+    out, _ = await asyncio.wait_for(process.communicate(), WITHIN)
     return {"replace-etcd": json.loads(out)}
 
 
@@ -92,37 +91,9 @@ def of_the_settings():
     """Variables of the environment, each a field of some settings."""
     for module in classes.modules():
         importlib.import_module(module)
-    found = [each for each in _below(BaseSettings) if each.__module__.startswith("replace_etcd.")]
+    found = [each for each in values.subclasses(BaseSettings) if each.__module__.startswith("replace_etcd.")]
     public = [each for each in found if not each.__name__.startswith("_")]
     return {str(each.model_config["env_prefix"]): each.model_json_schema() for each in public}
-
-
-def _below(kind):
-    for each in kind.__subclasses__():
-        yield each
-        yield from _below(each)
-
-
-def of_the_imports():
-    """Names by module: classes of workflows and activities; classes, functions and constants of the others."""
-    found = {}
-    for package in ("worker", "workflows", "activities", "replace_etcd.models", "replace_etcd.settings"):
-        module = importlib.import_module(package)
-        below = pkgutil.walk_packages(getattr(module, "__path__", []), f"{package}.")
-        for name in (package, *(each.name for each in below)):
-            found[name] = sorted(_defined_in(name, only_classes=package in ("workflows", "activities")))
-    return found
-
-
-def _defined_in(module, *, only_classes):
-    """Read from the source, since a constant does not say where it comes from."""
-    names = set()
-    for node in ast.parse(Path(importlib.import_module(module).__file__).read_text()).body:
-        if isinstance(node, ast.ClassDef) or (not only_classes and isinstance(node, ast.FunctionDef)):
-            names.add(node.name)
-        elif not only_classes and isinstance(node, ast.Assign):
-            names |= {target.id for target in node.targets if isinstance(target, ast.Name)}
-    return {name for name in names if not name.startswith("_")}
 
 
 def patch_ids():
@@ -152,9 +123,11 @@ async def main(version):
     folder.mkdir()
     with tempfile.TemporaryDirectory() as directory:
         found = await read(Path(directory))
-    found |= {"imports": of_the_imports(), "classes": classes.public_classes(), "patches": patch_ids()}
+    found = {name: without_prose(described) for name, described in found.items()}
+    found["imports"], found["classes"] = classes.listed_in(page("contract"))
+    found |= {"patches": patch_ids(), "values": values.closed_sets()}
     for name, described in found.items():
-        text = json.dumps(without_prose(described), indent=1, sort_keys=True)
+        text = json.dumps(described, indent=1, sort_keys=True)
         (folder / f"{name}.json").write_text(f"{text}\n")
 
 

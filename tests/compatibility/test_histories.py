@@ -28,6 +28,7 @@ from tests.compatibility.kept import (
     patch_ids,
 )
 from tests.compatibility.names import changes
+from tests.support.tiers import some_of
 
 WORKFLOWS = {
     "ReplaceEtcdReplica": "workflows.replace_etcd_replica",
@@ -37,18 +38,35 @@ WORKFLOWS = {
     "ReplaceFailedReplicas": "workflows.replace_failed_replicas",
     "DiscoverEtcd": "workflows.discover",
     "SurveyEtcd": "workflows.survey_etcd",
+    "RecoverEtcd": "workflows.recover_etcd",
 }
+ACTIONS = ("restore", "from_snapshot", "undo", "delete_old_data", "addition")
 OUTCOMES = ("planned", "replaced", "refused", "declined", "rolled_back", "left_incomplete")
-FIRST_FEATURES = {
+FEATURES_OF_0_1 = {
     *(f"ReplaceEtcdReplica {end}" for end in (*OUTCOMES, "canceled", "terminated", "InvalidInput")),
     *(f"{name} completed" for name in ("RestoreInterruptedReplacement", "DiagnoseWorker", "DeliverAudit")),
 }
-LATER_FEATURES = {
+FEATURES_OF_0_2 = FEATURES_OF_0_1 | {
     *(f"ReplaceFailedReplicas {end}" for end in (*OUTCOMES, "cancelled")),
     *("DiscoverEtcd completed", "SurveyEtcd completed"),
     "activity release_volume_claim",  # --new-volume
     *("binary/encrypted", "binary/zlib"),
 }
+RECOVERY_ENDS = ("planned", "recovered", "refused", "declined", "canceled", "terminated")
+FEATURES_SINCE_0_3 = (FEATURES_OF_0_2 - {"binary/encrypted", "binary/zlib"}) | {
+    *(f"RecoverEtcd {action} {end}" for action in ACTIONS for end in RECOVERY_ENDS),
+    *(
+        f"RecoverEtcd {action} {end}"
+        for action in ACTIONS
+        for end in ("rolled_back", "left_incomplete")
+        if action != "delete_old_data"  # it has nothing to roll back
+    ),
+    "RecoverEtcd InvalidInput",
+    "activity note_recovery_reason",  # a hold
+    "activity renew_lost_volumes",  # a lost node
+    "activity take_over_recovery",  # the janitor
+}
+FEATURES = {"0.1.0": FEATURES_OF_0_1, "0.2.0": FEATURES_OF_0_2}
 
 
 class Replay(Interceptor):
@@ -175,7 +193,7 @@ def codec(tmp_path):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
-    wanted = FIRST_FEATURES if release == RELEASES[0] else FIRST_FEATURES | LATER_FEATURES
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_3)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 
@@ -186,7 +204,8 @@ def test_there_is_a_history_of_every_released_patch_id(histories, release):
     assert released - set().union(*map(patch_ids, histories[release].values())) == set()
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # by a run that was terminated
+@pytest.mark.parametrize("release", some_of(RELEASES, RELEASES[-1]))
 async def test_each_history_replays_in_the_sandbox_with_the_same_inputs_and_result(histories, release, codec):
     names, wrong = [*histories[release]], {}
     async for history, error, replay in replayed(histories[release].values(), codec):

@@ -8,7 +8,7 @@ import pytest
 
 import replace_etcd
 from replace_etcd.models.record import RECORD, Record
-from tests.compatibility.kept import RELEASES, STATE
+from tests.compatibility.kept import STATE, releases_with
 from tests.compatibility.names import changes
 
 OPTIONAL_PINS = {
@@ -32,7 +32,7 @@ OPTIONAL_PINS = {
 OWN = "replace-etcd/"
 
 
-@pytest.fixture(scope="module", params=RELEASES[1:])
+@pytest.fixture(scope="module", params=releases_with("lab"))
 def moments(request):
     """The record and the marked objects of each run in the lab, in each phase."""
     return {

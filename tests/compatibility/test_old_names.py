@@ -47,7 +47,7 @@ def test_every_name_of_the_tables_leads_to_something():
     "statement", ["from replace_etcd.quorum import *", "import workflows.saga", "import activities.fencing"]
 )
 def test_an_old_module_may_be_the_first_import_of_a_program(statement):
-    subprocess.run([sys.executable, "-c", statement], check=True)
+    subprocess.run([sys.executable, "-c", statement], check=True, timeout=120)
 
 
 def test_an_old_field_is_read_constructed_and_copied():

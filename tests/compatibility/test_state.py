@@ -17,8 +17,10 @@ from tests.support.command_server import WORKER, program
 from tests.support.faults import user_cluster
 from tests.support.product import WITHIN, product_on_model
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
+OLDER = [pytest.param(release, marks=pytest.mark.tier("all")) for release in RELEASES[:-1]]
 TAKE_OVER = {"take_over": "its Temporal is gone"}
+UNKNOWN_PHASE = "has the phase `compacting`, which this release does not know"
 RESUMED = {
     "uc-waiting-for-node": "protecting",
     "uc-protecting": "protecting",
@@ -40,7 +42,7 @@ RESUMED = {
 """The step from which the next run resumes, by user cluster."""
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=[*OLDER, RELEASES[-1]])
 def stored(request):
     """The files of one release."""
     return stored_by(request.param)
@@ -88,10 +90,11 @@ class Preflights:
         return dict(zip(user_clusters, found, strict=True))
 
 
-async def test_each_record_keeps_its_values(stored, interrupted):
-    found = json.loads(stored["admin_cluster.json"])["objects"]
-    records = [each["object"]["data"] for each in found if each["resource"][1] == "configmaps"]
-    assert len(records) == len(interrupted)
+@pytest.mark.parametrize("release", RELEASES)
+async def test_each_record_keeps_its_values(release):
+    state = json.loads(stored_by(release)["admin_cluster.json"])
+    records = [each["object"]["data"] for each in state["objects"] if each["resource"][1] == "configmaps"]
+    assert len(records) == len(state["etcd"]) - 1  # one replacement has ended
     for released in records:
         now = Record.from_data(released).to_data()
         assert [*changes(json.loads(released[RECORD]), json.loads(now[RECORD]), "record", values=True)] == []
@@ -102,7 +105,11 @@ async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted
     runner = UnsandboxedWorkflowRunner()
     async with Worker(product.client, task_queue="test", workflows=[Preflights], workflow_runner=runner):
         found = await product.client.execute_workflow(
-            Preflights.run, interrupted, id="preflights", task_queue="test"
+            Preflights.run,
+            interrupted,
+            id="preflights",
+            task_queue="test",
+            run_timeout=timedelta(seconds=WITHIN),
         )
     steps = {name: answer["plan"]["resume"]["step"] for name, answer in found.items()}
     assert steps == {name: RESUMED[name] for name in interrupted}
@@ -158,6 +165,30 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, r
     assert len(runs) > len(known)
     del runs[: -len(known)]  # the newest come first
     assert [*changes(before, now, "answers", values=True)] == []
+
+
+@pytest.mark.tier("ci")
+async def test_nothing_acts_on_a_record_with_the_phase_of_a_newer_release(product):
+    name, record = "uc-cleaning", "kube-etcd-replacement"
+    known = (await product.kube.get("configmaps", record, name))["data"]
+    newer = {RECORD: json.dumps(json.loads(known[RECORD]) | {"phase": "compacting"})}
+    before = await objects_of(product, name)
+    patched = await product.kube.patch("configmaps", record, {"data": newer}, name)
+
+    async def started(workflow_type, request):
+        return await product.client.start_workflow(
+            workflow_type, request, id=f"{workflow_type}.{name}", task_queue="replace-etcd"
+        )
+
+    for workflow_type in ("ReplaceEtcdReplica", "RecoverEtcd"):
+        result = await product.result(await started(workflow_type, {"user_cluster": name, **TAKE_OVER}))
+        assert (result.outcome, UNKNOWN_PHASE in result.reason) == ("refused", True), result.reason
+    janitor = await started("RestoreInterruptedReplacement", {"user_cluster": name, **TAKE_OVER})
+    (found,) = (await asyncio.wait_for(janitor.result(), WITHIN))["records"]
+    assert (found["verdict"], UNKNOWN_PHASE in found["reason"]) == ("unreadable", True), found
+    assert await product.kube.get("configmaps", record, name) == patched
+    await product.kube.patch("configmaps", record, {"data": known}, name)
+    assert await objects_of(product, name) == before
 
 
 @pytest.mark.tier("all")

@@ -7,9 +7,10 @@ import json
 
 import pytest
 
-from tests.compatibility import classes, flatten, surface
+from tests.compatibility import classes, flatten, surface, values
 from tests.compatibility.kept import RELEASES, SURFACE
 from tests.compatibility.names import incompatible
+from tests.support.documents import page
 
 RELEASED = {
     release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
@@ -43,6 +44,29 @@ def test_released_names_can_be_imported(release):
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_classes_have_their_methods_and_fields(release):
     assert [*classes.missing(RELEASED[release]["classes"])] == []
+
+
+@pytest.mark.parametrize("release", [release for release in RELEASES if "values" in RELEASED[release]])
+def test_no_value_is_added_that_the_release_would_reject(release):
+    """Put the new value into a new optional field: the release ignores that field."""
+    assert [*values.added(RELEASED[release]["values"])] == []
+
+
+def test_each_added_value_is_named():
+    released = values.closed_sets()
+    released["replace_etcd.models.audit.AuditEvent"]["outcome"].remove("recovered")
+    released["replace_etcd.models.recovery.RecoveryMember"]["volume"].remove("emptyDir")
+    assert sorted(values.added(released)) == [
+        "AuditEvent.outcome: recovered",
+        "RecoveryMember.volume: emptyDir",
+    ]
+
+
+def test_the_next_release_publishes_only_the_names_that_the_contract_lists():
+    imports, members = classes.listed_in(page("contract"))
+    assert "run" in imports["worker"]  # an async function
+    assert "user_cluster" in members["replace_etcd.models.request.ReplacementRequest"].split()
+    assert "replace_etcd.models.shown" not in imports
 
 
 def test_each_missing_class_and_member_is_named():

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import httpx
@@ -18,41 +19,58 @@ from lab.options import LabOptions
 from lab.processes import Component
 from lab.temporal_server import running_temporal
 from replace_etcd.api.tokens import add, new_token
-from replace_etcd.audit.history_import import events_of
 from replace_etcd.audit.schema import engine_of
 from replace_etcd.audit.store import AuditStore
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import ReplacementResult
+from tests.compatibility.classes import importable_in
+from tests.compatibility.kept import SURFACE
 from tests.support import postgres
 from tests.support.api_process import url_of
-from tests.support.audit_histories import exported_histories, write_history
+from tests.support.audit_histories import write_history
 from tests.support.backends.lab import lab_backend
 from tests.support.product import NAMESPACE, ProductHarness, replaced
+from tests.support.records import record
+from tests.support.scripted_recovery import asked, recovery_record, script_recovery
+from tests.support.scripted_worker import script, scripted
 from tests.support.waiting import until
 
-COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070"}
-TIME = pytest.mark.tier("all")
+COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070", "0.3.0": "1deecba6"}
+ALL = pytest.mark.tier("all")
+WITHIN = 240.0
 REPOSITORY = Path(__file__).parents[2]
 WORKER, API = "worker", "api"
 
+__all__ = ["script", "scripted"]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("git"), pytest.mark.timeout(900)]
+
 
 @pytest.fixture
-def released(release, tmp_path):
-    """The folder in which the wheel of the release is installed."""
-    commit = COMMITS[release]
-    archive, source, wheels, site = (tmp_path / name for name in ("source.tar", "source", "wheels", "site"))
-    found = subprocess.run(
-        ["git", "archive", "--output", archive, commit], cwd=REPOSITORY, capture_output=True, check=False
-    )
-    if found.returncode:
+def source(release, tmp_path):
+    """The folder with the source of the release."""
+    commit, archive = COMMITS[release], tmp_path / "source.tar"
+    command = ["git", "archive", "--output", archive, commit, "--", ".", ":!tests"]
+    if subprocess.run(command, cwd=REPOSITORY, capture_output=True, check=False, timeout=WITHIN).returncode:
         pytest.skip(f"no commit {commit} in this clone: git fetch --unshallow")
     with tarfile.open(archive) as files:
-        files.extractall(source, filter="data")
+        files.extractall(tmp_path / "source", filter="data")
+    return tmp_path / "source"
+
+
+@pytest.fixture
+def released(source, tmp_path):
+    """The folder in which the wheel of the release is installed."""
+    wheels, site = tmp_path / "wheels", tmp_path / "site"
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", "--no-input"]
     offline = ["--no-deps", "--no-index"]
     subprocess.run(
-        [*pip, "wheel", *offline, "--no-build-isolation", "--wheel-dir", wheels, source], check=True
+        [*pip, "wheel", *offline, "--no-build-isolation", "--wheel-dir", wheels, source],
+        check=True,
+        timeout=WITHIN,
     )
-    subprocess.run([*pip, "install", *offline, "--target", site, *wheels.iterdir()], check=True)
+    subprocess.run(
+        [*pip, "install", *offline, "--target", site, *wheels.iterdir()], check=True, timeout=WITHIN
+    )
     return site
 
 
@@ -75,16 +93,17 @@ def migrate(url, code, folder):
         env={**os.environ, "PYTHONPATH": str(code), "REPLACE_ETCD_AUDIT": url.format(postgres.OWNER)},
         cwd=folder,
         check=True,
+        timeout=WITHIN,
     )
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.needs("namespaces", "git")
+@pytest.mark.needs("namespaces")
 @pytest.mark.parametrize(
     ("release", "shapes"),
     [
-        pytest.param("0.1.0", (), id="0.1.0"),
-        pytest.param("0.2.0", ("options-in-config-map",), id="0.2.0 with a copy of a ConfigMap", marks=TIME),
+        pytest.param("0.1.0", (), id="0.1.0", marks=ALL),
+        pytest.param("0.2.0", ("options-in-config-map",), id="0.2.0 with a copy of a ConfigMap", marks=ALL),
+        pytest.param("0.3.0", (), id="0.3.0"),
     ],
 )
 async def test_new_workers_finish_what_old_ones_began(released, shapes, database, tmp_path):
@@ -127,7 +146,7 @@ async def test_new_workers_finish_what_old_ones_began(released, shapes, database
                 run = client.get_workflow_handle(
                     begun["workflow_id"], run_id=begun["id"], result_type=ReplacementResult
                 )
-                await until(lambda: is_removed(product, run), within=120)
+                await until(lambda: is_removed(product, run), within=WITHIN)
                 await old[0].kill()
                 migrate(database, REPOSITORY, tmp_path)
                 await asyncio.gather(*(each.start() for each in new))
@@ -148,28 +167,70 @@ async def is_removed(product, run):
     return any(step.name == "remove_member" for step in (await product.progress(run)).steps)
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.needs("git")
-@pytest.mark.parametrize("release", ["0.1.0", pytest.param("0.2.0", marks=TIME)])
-def test_both_releases_use_one_audit_at_the_same_time(released, tmp_path):
-    """The old one begins the database, this one opens it, and the old one reads what this one has written."""
-    url = f"sqlite:///{tmp_path / 'audit.db'}"
-    environment = {**os.environ, "PYTHONPATH": str(released), "REPLACE_ETCD_AUDIT": url}
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0", "0.3.0"])
+def test_the_surface_has_every_function_and_constant_that_was_public(release, source):
+    assert json.loads((SURFACE / release / "imports.json").read_text()) == importable_in(source)
 
-    def old(*words):
-        command = [sys.executable, "-m", "replace_etcd.cli", "audit", *words]
-        return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, check=True).stdout
 
-    old("import", write_history("replaced_after_approval", tmp_path))
-    store = AuditStore.open(url)
-    store.append(events_of(exported_histories()["abandoned"]))
-    runs = store.list().items
-    assert [run["run_id"] for run in json.loads(old("list", "--json"))["items"]] == [
-        run.run_id for run in runs
-    ]
-    assert [run.outcome for run in runs] == ["left_incomplete", "replaced"]
-    for run in runs:
-        steps = json.loads(old("show", run.run_id, "--json"))["steps"]
-        assert [step["name"] for step in steps] == [step.name for step in store.show(run.run_id).steps]
-    assert json.loads(old("verify", "--json"))["head"] == store.verify().head
-    store.close()
+def read_with(source, url, **data):
+    """Let the release run these commands of the audit, and validate these documents; see `released_reader.py`."""
+    ended = subprocess.run(
+        [sys.executable, Path(__file__).with_name("released_reader.py")],
+        input=json.dumps(data),
+        env={**os.environ, "PYTHONPATH": str(source), "REPLACE_ETCD_AUDIT": url},
+        cwd=source.parent,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=WITHIN,
+    )
+    assert ended.returncode == 0, ended.stderr
+    found = json.loads(ended.stdout)
+    assert Path(found.pop("package")).is_relative_to(source)
+    return found
+
+
+async def recovered(scripted):
+    script_recovery(scripted.script)
+    run = await scripted.client.start_workflow(
+        "RecoverEtcd", {"user_cluster": NAMESPACE}, id=f"recover-etcd.{NAMESPACE}", task_queue=scripted.queue
+    )
+    progress = await asked(run, "approval")
+    await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
+    return progress, await asyncio.wait_for(run.result(), WITHIN)
+
+
+@pytest.mark.parametrize("release", [pytest.param("0.1.0", marks=ALL), "0.2.0", "0.3.0"])
+async def test_the_release_reads_what_this_code_writes(release, source, scripted, tmp_path):
+    """The release begins the audit. As docs/upgrade.md says, readers before 0.3.0 fail from the first recovery on."""
+    url, events = f"sqlite:///{tmp_path / 'audit.db'}", scripted.script.events
+    read_with(source, url, commands=[f"import {write_history('abandoned', tmp_path)}"])
+    results = [(await asyncio.wait_for(scripted.run(), WITHIN)).model_dump(mode="json")]
+    replacement = events[0].run_id
+    commands = ["list --json", "export --format csv", f"show {replacement} --json", "verify --json"]
+    with closing(AuditStore.open(url)) as store:
+        store.append(events)
+        before = read_with(source, url, commands=commands, results=results, records=[record().to_data()])
+        assert before["errors"] == {}
+        listed, steps = json.loads(before["printed"][commands[0]]), json.loads(before["printed"][commands[2]])
+        assert [run["outcome"] for run in listed["items"]] == [run.outcome for run in store.list().items]
+        assert len(listed["items"]) == 2
+        assert [step["name"] for step in steps["steps"]] == [
+            step.name for step in store.show(replacement).steps
+        ]
+
+        progress, result = await recovered(scripted)
+        store.append(events)
+        commands.append(f"show {events[-1].run_id} --json")
+        documents = {"results": [result], "progress": [progress.model_dump(mode="json")]}
+        after = read_with(
+            source, url, commands=commands, records=[recovery_record(Phase.SWITCHING).to_data()], **documents
+        )
+        assert json.loads(after["printed"]["verify --json"])["head"] == store.verify().head
+    if release in ("0.1.0", "0.2.0"):
+        failed = {command: error for command, error in after["errors"].items() if command in commands}
+        assert [*failed] == [*commands[:2], commands[-1]]
+        assert all("input_value='recovered'" in error for error in failed.values())
+    else:
+        assert after["errors"] == {}
+        assert "recovered" in after["printed"]["export --format csv"]
