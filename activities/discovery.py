@@ -1,11 +1,13 @@
 """Lists the etcd StatefulSets that the worker is permitted to read. Read-only."""
 
+from replace_etcd.kubernetes.cluster_identity import identify
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
 from replace_etcd.toolbox import Toolbox
 
 MOST = 500  # results listed; Temporal limits a result to 2 MB
+MOST_TO_COMPARE = 20
 
 
 class DiscoveryActivities:
@@ -20,4 +22,12 @@ class DiscoveryActivities:
         found, not_seen = await find_etcds(self._tools, request.user_cluster)
         if len(found) > MOST:
             not_seen.append(f"{len(found) - MOST} more are not listed: name a namespace with --user-cluster")
-        return DiscoveryResult(etcds=[etcd for etcd, _ in found[:MOST]], not_seen=not_seen)
+        cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)
+        uids = {
+            f"{etcd.namespace}/{etcd.name}": one["metadata"]["uid"] for etcd, one in found[:MOST_TO_COMPARE]
+        }
+        return DiscoveryResult(
+            etcds=[etcd for etcd, _ in found[:MOST]],
+            not_seen=not_seen,
+            cluster=cluster.model_copy(update={"stateful_sets": uids}),
+        )

@@ -1,5 +1,6 @@
 """Reports the health of every etcd cluster that the worker is permitted to read. Read-only."""
 
+from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.survey import SurveyRequest, SurveyResult
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.all_etcds import examine_all
@@ -24,4 +25,5 @@ class SurveyActivities:
         listed = truncate_to_payload(wanted)
         if left_out := len(wanted) - len(listed):
             not_seen.append(f"{left_out} more are not listed, the least endangered: {NARROW}")
-        return SurveyResult(etcds=listed, seen=len(etcds), not_seen=not_seen)
+        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
+        return SurveyResult(etcds=listed, seen=len(etcds), not_seen=not_seen, cluster=cluster)

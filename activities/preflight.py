@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from temporalio import activity
 
+from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
@@ -68,7 +69,9 @@ class PreflightActivities:
         if findings.refused and state.cause is Cause.VOLUME_FULL:
             await name_files_of_full_volume(state)
         target = None if findings.refused else target
-        return PreflightResult(plan=plan_of(state, target), note=summary(findings.checks))
+        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
+        plan = plan_of(state, target).model_copy(update={"cluster": cluster})
+        return PreflightResult(plan=plan, note=summary(findings.checks))
 
 
 async def _check_the_rest(state: PreflightState) -> ReplacementTarget | None:

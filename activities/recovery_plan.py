@@ -9,6 +9,7 @@ from replace_etcd.cluster import CLAIM, CONFIG_MAP, Object
 from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.ordinals import first_ordinal
@@ -53,7 +54,8 @@ class RecoveryPlanActivities:
         plan = await self._unfinished(request, findings)
         if plan is None and not findings.refused:
             plan = await self._plan(request, findings)
-        plan = (plan or _plan()).model_copy(update={"checks": findings.checks})
+        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
+        plan = (plan or _plan()).model_copy(update={"checks": findings.checks, "cluster": cluster})
         return PreflightResult(plan=plan, note=summary(findings.checks))
 
     async def _plan(self, request: RecoveryRequest, findings: Findings) -> Plan | None:

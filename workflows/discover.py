@@ -22,4 +22,6 @@ class DiscoverEtcd:
         request = accept(DiscoveryRequest, submitted or {})
         summary = f"etcd in {request.user_cluster or 'the admin cluster'}"
         seen = await start(DiscoveryActivities.discover_etcd, request, summary)
-        return Discovery(etcds=seen.etcds, not_seen=seen.not_seen, made_at=seen.finished_at)
+        return Discovery(
+            etcds=seen.etcds, not_seen=seen.not_seen, cluster=seen.cluster, made_at=seen.finished_at
+        )

@@ -38,7 +38,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome, Overview, Progress, Step
-    from replace_etcd.temporal.details import rejection
+    from replace_etcd.temporal.details import in_cluster, rejection
     from replace_etcd.temporal.failed_replicas import page
     from replace_etcd.temporal.text_limits import show_page
 
@@ -182,13 +182,15 @@ class ReplaceFailedReplicas(TakesAnswers):
             steps=_steps(rows)[:MAX_STEPS_IN_RESULT],
             replicas=rows,
             counts=counts(rows),
+            cluster=self._replicas.state.cluster,
         )
 
     def _publish(self) -> None:
         rows, approval = self._replicas.state.replicas, self._approval
         reason = approval.open.why if approval.open else self._reason
         shown = page(workflow.info().workflow_id, rows, reason=reason, choices=approval.choices)
-        show_page("\n".join([*rejection(self._rejections.last), shown]))
+        above = [*rejection(self._rejections.last), *in_cluster(self._replicas.state.cluster)]
+        show_page("\n".join([*above, shown]))
 
     @workflow.query(name="progress")
     def progress(self) -> Progress:
@@ -206,6 +208,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             choices=self._approval.choices,
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
+            cluster=self._replicas.state.cluster,
             overview=self._overview(rows),
             rejected_signal=self._rejections.last,
         )

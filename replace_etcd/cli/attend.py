@@ -85,6 +85,11 @@ class Approver:
         self.lacked_terminal = False
         """Whether the plan was declined because nobody could be asked."""
 
+    @property
+    def has_answered(self) -> bool:
+        """Whether a plan was approved or declined here."""
+        return bool(self._answered)
+
     async def answer(self, run: Run, progress: Progress, view: ProgressView) -> None:
         """Answer once. A mistyped name is asked for again with the next progress; a wrong `--confirm` declines."""
         question = (run.id, progress.waiting_since)

@@ -117,6 +117,7 @@ class _UserCluster:
                 chosen = None  # as in kubectl, -A overrides -n
         elif chosen is None and is_kubectl and not any(map(given.get, ("all_failed", "node", "input_text"))):
             chosen = _namespace_of_context()
+            invocation.note_namespace_of_context(chosen)
         if chosen is None and self._is_required:
             raise CliError("the user cluster is missing; give its namespace as the argument")
         if chosen is not None:
@@ -219,6 +220,13 @@ def _check_selectors(reach: Reach) -> None:
     if invocation.is_local():
         if ignored := [option for option in typed if option not in KUBECONFIG_OPTIONS]:
             raise CliError(f"{ignored[0]} selects a shared Temporal, but this command runs locally")
+    elif (
+        invocation.is_kubectl()
+    ):  # the context's cluster is compared with the worker's, where a worker is asked
+        if invocation.command() in ("list", "audit"):
+            print_message(
+                "these are the runs of the shared Temporal, which may be about another cluster than your context"
+            )
     elif ignored := [option for option in typed if option in KUBECONFIG_OPTIONS]:
         raise CliError(
             f"{ignored[0]} selects the cluster only together with --local. Without --local, the command goes to a"

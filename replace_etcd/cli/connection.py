@@ -18,13 +18,13 @@ from temporalio.api.workflowservice.v1 import DeleteWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowExecutionDescription
 from temporalio.service import RPCError
 
-from replace_etcd.cli import invocation
+from replace_etcd.cli import invocation, same_cluster
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.models import Input, Message
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.near import did_you_mean
 from replace_etcd.settings import Settings
-from replace_etcd.temporal import any_id, replacements, service, worker_queries
+from replace_etcd.temporal import any_id, replacements, search_attributes, service, worker_queries
 from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.outages import TRANSIENT_STATUSES
@@ -112,7 +112,32 @@ async def temporal_errors() -> AsyncIterator[None]:
         raise CliError(f"Temporal returned an error: {in_words(error)}", Exit.FAILED) from None
 
 
+async def require_same_cluster(client: Client, user_cluster: str | None) -> None:
+    """As the plugin, before a run is started: refuse unless the worker acts on the context's cluster."""
+    if same_cluster.applies():
+        await _wait_for_worker(client, task_queue())
+        await same_cluster.require(client, task_queue(), user_cluster, settings().context)
+
+
+async def check_same_cluster(client: Client, user_cluster: str | None) -> None:
+    """As the plugin, before the worker is asked to read: refuse if it acts on another cluster than the context's."""
+    await same_cluster.check(client, task_queue(), user_cluster, settings().context)
+
+
+def user_cluster_of_run(run: WorkflowExecutionDescription) -> str | None:
+    """The namespace that a run acts on; None for a whole node, and until a worker has begun the run."""
+    name = run.typed_search_attributes.get(search_attributes.USER_CLUSTER)
+    return name if name and replacements.is_user_cluster(name) else None
+
+
 async def describe(client: Client, name: str) -> WorkflowExecutionDescription:
+    """Describe a run in order to show it. The plugin refuses a run of another cluster than the context's."""
+    found = await find_run(client, name)
+    await same_cluster.check(client, found.task_queue, user_cluster_of_run(found), settings().context)
+    return found
+
+
+async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
     """Describe the run that a user cluster, a workflow id or a run id names; raise `CliError` if there is none."""
     if found := await replacements.find(client, name, settings().admin_cluster, task_queue()):
         return found
@@ -143,12 +168,16 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
 
 async def require_worker(client: Client, task_queue: str) -> None:
     """Raise `CliError` unless a worker polls the task queue; one that is starting gets a few seconds."""
+    await _wait_for_worker(client, task_queue)
+    await warn_without_worker(client, task_queue)
+
+
+async def _wait_for_worker(client: Client, task_queue: str) -> None:
     deadline = time.monotonic() + WORKER_START_SECONDS
     while not await replacements.has_worker(client, task_queue):
         if time.monotonic() > deadline:
             raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
         await asyncio.sleep(RETRY_SECONDS / 4)
-    await warn_without_worker(client, task_queue)
 
 
 @asynccontextmanager
@@ -195,6 +224,7 @@ async def ask_any_worker(
     async with connect() as client:
         if not await replacements.has_worker(client, task_queue):
             raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
+        await check_same_cluster(client, getattr(request, "user_cluster", None))
         return task_queue, await ask_worker(
             client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
         )

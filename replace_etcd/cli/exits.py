@@ -61,9 +61,10 @@ def exit_code(ending: Ending) -> int:
 class CliError(Exception):
     """An error that ends a command with an exit code. The message says what is wrong and how to correct it."""
 
-    def __init__(self, message: str, code: int = Exit.BAD_INPUT) -> None:
+    def __init__(self, message: str, code: int = Exit.BAD_INPUT, *, command: str = "") -> None:
+        """`command` is printed below the message as it is, and not in the form of this invocation."""
         super().__init__(message)
-        self.code = int(code)
+        self.code, self.command = int(code), command
 
 
 def print_message(message: str) -> None:
@@ -96,6 +97,8 @@ def run_command(command: Coroutine[Any, Any, int], *, on_interrupt: str = "inter
         code = asyncio.run(_run_until_signal(command, on_interrupt))
     except CliError as error:
         print_message(invocation.with_namespace_hint(str(error)))
+        if error.command:
+            typer.echo(f"  {error.command}", err=True)
         code = error.code
     except KeyboardInterrupt:  # a Ctrl-C before the signal handlers were installed
         code = 128 + signal.SIGINT

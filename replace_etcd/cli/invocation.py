@@ -42,6 +42,8 @@ class _Invocation:
     selectors: dict[str, list[str]] = field(default_factory=dict)
     """The typed options that select the cluster or the Temporal, by name."""
     has_user_cluster: bool = False
+    namespace_of_context: str = ""
+    """The user cluster, if the plugin has taken it from the context."""
 
 
 _current = _Invocation()
@@ -50,6 +52,7 @@ _current = _Invocation()
 def begin(program: str, typed: list[str] | None) -> None:
     """Note the entry point and the arguments, before they are parsed."""
     _current.program, _current.selectors, _current.has_user_cluster = program, {}, False
+    _current.namespace_of_context = ""
     _current.words = list(sys.argv[1:] if typed is None else typed)
 
 
@@ -61,6 +64,11 @@ def note_selector(option: str, *value: str) -> None:
 def note_user_cluster() -> None:
     """Note that a user cluster was given, so `-n` was not mistaken for it."""
     _current.has_user_cluster = True
+
+
+def note_namespace_of_context(namespace: str) -> None:
+    """Note that no user cluster was typed, and that the context has supplied this one."""
+    _current.namespace_of_context = namespace
 
 
 def selectors() -> list[str]:
@@ -82,6 +90,34 @@ def with_namespace_hint(error: str) -> str:
 def words() -> list[str]:
     """The arguments as the user typed them, without the program."""
     return list(_current.words)
+
+
+def command() -> str:
+    """The name of the typed command."""
+    return next((word for word in _without_kubectls_options() if word in CLUSTER_COMMANDS), "")
+
+
+def without_kubectl(*more: str) -> str:
+    """The plugin's typed command for `replace-etcd`, which has no context, and whose `-n` is Temporal's."""
+    namespace = ["--user-cluster", _current.namespace_of_context] if _current.namespace_of_context else []
+    return shlex.join([PROGRAM, *_without_kubectls_options(), *namespace, *more])
+
+
+def _without_kubectls_options() -> list[str]:
+    """The typed words without `--kubeconfig` and `--context`, and with `-n` and `-A` spelled out at the end."""
+    typed, kept, moved = iter(_current.words), [], []
+    for word in typed:
+        option, equals, value = word.partition("=")
+        if re.match("-n[^=]", word):
+            moved += ["--user-cluster", word[2:]]
+        elif option in ("-n", "--namespace", "--kubeconfig", "--context"):
+            value = value if equals else next(typed, "")
+            moved += ["--user-cluster", value] if option in ("-n", "--namespace") else []
+        elif word in ("-A", "--all-namespaces"):
+            moved.append("--all-failed")
+        else:
+            kept.append(word)
+    return [*kept, *moved]
 
 
 def program() -> str:

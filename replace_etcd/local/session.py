@@ -22,6 +22,7 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_kubeconfig
 from replace_etcd.local import LocalError
+from replace_etcd.local.context import open_context as open_context  # noqa: PLC0414 - for the command line
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
 from replace_etcd.models.recovery import RECORD_SUFFIX

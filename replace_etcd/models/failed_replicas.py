@@ -10,6 +10,7 @@ from typing import Annotated
 from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Input, Message
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
@@ -171,6 +172,7 @@ class Continued(Message):
     admin_cluster: str = ""
     volume_demands: IfSet[list[VolumeDemand]] = []
     """The free volumes that the planned replicas need."""
+    cluster: IfSet[ClusterIdentity | None] = None
 
 
 class FailedReplicasResult(ReplacementResult):
@@ -182,6 +184,7 @@ class FailedReplicasResult(ReplacementResult):
     user_cluster: str = ""
     replicas: list[FailedReplica] = []
     counts: dict[str, int] = {}
+    cluster: IfSet[ClusterIdentity | None] = None
 
 
 class RunningQuery(Message):

@@ -7,6 +7,7 @@ from typing import Any, Self
 from pydantic import Field
 
 from replace_etcd.models import Message, Successor
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryTarget
@@ -99,6 +100,8 @@ class Resume(Successor):
 class Plan(Message):
     """The read-only plan: what will be done to which object, and the result of every check."""
 
+    cluster: IfSet[ClusterIdentity | None] = None
+    """The Kubernetes cluster that the plan is for; None in a plan of release 0.3.0 or older."""
     diagnosis: IfSet[EtcdDiagnosis | None] = None
     """None if the preflight ended before it could query etcd."""
     checks: list[Check]

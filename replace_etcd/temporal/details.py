@@ -7,6 +7,7 @@ from functools import lru_cache
 from pydantic import BaseModel, ValidationError
 
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.invalid import problems
 from replace_etcd.models.janitor import Restored
@@ -41,6 +42,7 @@ def details(
         replica = f"the recovery of {plan.recovery.stateful_set if plan and plan.recovery else 'etcd'}"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
+    lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
     if progress.diagnosis:
         lines += _diagnosis(progress.diagnosis)
@@ -72,6 +74,11 @@ def _block(lines: list[str]) -> list[str]:
     longest = max((len(run) for line in lines for run in re.findall("`+", line)), default=0)
     fence = "`" * max(3, longest + 1)
     return [fence, *map(printable, lines), fence]
+
+
+def in_cluster(cluster: ClusterIdentity | None) -> list[str]:
+    """Render the Kubernetes cluster of a plan; nothing if the plan names none."""
+    return [f"In {_as_code(str(cluster))}", ""] if cluster else []
 
 
 def rejection(text: str) -> list[str]:

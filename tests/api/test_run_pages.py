@@ -1,5 +1,6 @@
 """The page of a run, and its buttons, with the real workflows."""
 
+import asyncio
 from datetime import UTC, datetime, timedelta
 
 import httpx
@@ -8,6 +9,7 @@ import pytest
 from replace_etcd.api import answer_routes, tokens
 from replace_etcd.api.site import render
 from replace_etcd.models.audit import EventKind
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.shown_question import HAS_CHANGED
 from replace_etcd.models.steps import PreflightResult
@@ -32,14 +34,16 @@ def id_of(path):
 async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
     client, api, script, user_cluster, monkeypatch
 ):
+    plan = script.answers["preflight"].plan.model_copy(update={"cluster": ClusterIdentity(name="berlin")})
+    script.answers["preflight"] = PreflightResult(plan=plan)
     async with working(client, script):
         path = await awaiting_approval(api, user_cluster)
         ann, bob, reader = [await signed_in(api, name) for name in ("ann", "bob", "reader")]
         with monkeypatch.context() as later:
             later.setattr(render, "now", lambda: datetime.now(UTC) + timedelta(hours=17))
             page = await bob.open(path)
-        order = ["waiting for approval", "person for 17.", DIAGNOSIS, "no snapshot will", "remove member b1"]
-        order += ["58 checks passed", f"replace-etcd approve {user_cluster}"]
+        order = ["waiting for approval", "In cluster berlin", "person for 17.", DIAGNOSIS, "no snapshot will"]
+        order += ["remove member b1", "58 checks passed", f"replace-etcd approve {user_cluster}"]
         assert [page.text.index(words) for words in order] == sorted(
             page.text.index(words) for words in order
         )
@@ -214,9 +218,8 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
         again = await ann.press(await ann.open(plan), START)
         assert again.path not in (path, plan)
         await bob.press(await bob.sees(again.path, "waiting for approval"), "Approve")
-        assert (await client.get_workflow_handle(f"replace-etcd.{user_cluster}").result())[
-            "approved_by"
-        ] == "bob"
+        run = client.get_workflow_handle(f"replace-etcd.{user_cluster}")
+        assert (await asyncio.wait_for(run.result(), 60))["approved_by"] == "bob"
         assert (await ann.open(plan)).offers == set()
 
 
@@ -280,7 +283,7 @@ async def test_whole_node_is_listed_and_approved_by_a_second_person(client, apis
         assert (await bob.open(running.links[f"replace-etcd.{user_cluster}-a"])).status == 200
         script.release("drain_node")
         script.release("evict_failed_pod")
-        await run.result()
+        await asyncio.wait_for(run.result(), 60)
         assert "2 replaced" in (await bob.sees(path, "Ended")).text
 
 

@@ -1,5 +1,6 @@
 """`recover` on a shared worker, and the commands that find and answer a recovery by its user cluster."""
 
+import asyncio
 import os
 import shlex
 from pathlib import Path
@@ -13,6 +14,7 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress
 from replace_etcd.temporal import replacements
+from tests.support.command_server import COMMAND, program
 from tests.support.local_mode import person
 from tests.support.scripted_recovery import DELETE, asked, script_recovery
 from tests.support.terminal import working
@@ -57,8 +59,8 @@ async def test_a_mistyped_name_is_asked_for_again(
     client, server, script, user_cluster, tmp_path, typed, code
 ):
     shared = {"TEMPORAL_ADDRESS": server.address, "REPLACE_ETCD_TASK_QUEUE": script.queue}
-    async with working(client, script), person(tmp_path, Path(os.devnull)) as ann:
-        command = await ann.begins("recover", "-n", user_cluster, "--watch", terminal=True, **shared)
+    async with working(client, script), person(tmp_path, Path(os.devnull), program=program(COMMAND)) as ann:
+        command = await ann.begins("recover", user_cluster, "--watch", terminal=True, **shared)
         await command.answers(QUESTION, "y")
         await command.shows("rejected")
         assert "keep_source_snapshot" not in script.calls
@@ -74,7 +76,7 @@ async def test_a_dry_run_prints_the_plan_and_the_command(client, terminal, scrip
     assert answer.out.endswith(f"  replace-etcd recover {user_cluster} --source kube-etcd-2\n")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_a_refused_plan_shows_its_refusal_once(client, terminal, script, user_cluster):
     refusal = Check(
         name="source", verdict=Verdict.REFUSE, evidence="no data can be restored", way_out="name a file"
@@ -110,7 +112,7 @@ async def test_a_user_cluster_names_its_recovery_before_its_held_replacement(
         assert (bare.code, printed in bare.err) == (2, True)
         assert (await terminal(*shlex.split(printed)[1:])).code == 3, "the placeholder approves nothing"
         assert (await terminal(*shlex.split(printed.replace("NAME", "kube-etcd"))[1:])).code == 0
-        await recovery.result()
+        await asyncio.wait_for(recovery.result(), 60)
 
         assert (await terminal("approve", user_cluster, "--confirm", "kube-etcd")).code == 2
         assert (await terminal("resolve", "abandon", user_cluster)).out.startswith(held.id)

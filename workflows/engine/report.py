@@ -93,6 +93,7 @@ class Report:
             choices=question.choices if question else [],
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
+            cluster=self.plan.cluster if self.plan else None,
             diagnosis=self.plan.diagnosis if self.plan else None,
             verdicts=self.plan.checks if self.plan else [],
             actions=self.plan.actions if self.plan else [],

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import attend, completion, connection, invocation, options, requests
+from replace_etcd.cli import attend, completion, connection, invocation, options, requests, same_cluster
 from replace_etcd.cli.exits import CliError, Exit, async_command
 from replace_etcd.cli.follow import report_ending
 from replace_etcd.cli.options import Text, login_name, run_name
@@ -139,7 +139,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         recovery.RecoveryApproval if "confirm" in fields else ARGUMENTS[update], fields
     )
     async with connection.connect_without_worker() as (client, session):
-        described = await connection.describe(client, name)
+        described = await connection.find_run(client, name)
         _check_fits(described, update, argument)
         user_cluster = user_cluster_of(described.id)
         if (
@@ -149,6 +149,8 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         ):
             return await _answer_and_attend(session, described, update, argument)
         await _check_can_answer(client, described, user_cluster)
+        namespace, context = connection.user_cluster_of_run(described), connection.settings().context
+        await same_cluster.require(client, described.task_queue, namespace, context)
         await _send(client, described, update, argument)
     accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"
     print_text(new_console(), accepted)

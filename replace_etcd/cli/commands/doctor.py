@@ -37,6 +37,8 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
             worker,
         ]
         has_worker = worker.verdict is not Verdict.REFUSE
+        if has_worker:
+            await connection.check_same_cluster(client, request.user_cluster)
         report = await _ask_for_report(client, request, task_queue) if has_worker else None
     checks += report.checks if report else []
     if as_json:

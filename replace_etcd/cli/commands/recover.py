@@ -8,15 +8,12 @@ from typing import Annotated, Any
 
 import typer
 
-from replace_etcd.cli import attend, connection, invocation, options, questions, requests, terminal
+from replace_etcd.cli import attend, connection, invocation, options, requests, terminal
 from replace_etcd.cli.commands import start
 from replace_etcd.cli.exits import CliError, Exit, run_command
-from replace_etcd.cli.follow import follow
 from replace_etcd.cli.options import Text, login_name
-from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_started
 from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
-from replace_etcd.models.result import Progress
 
 UserCluster = Annotated[str, typer.Option(metavar="NAMESPACE", help="Namespace of the etcd pods.")]
 StatefulSet = Annotated[
@@ -87,8 +84,9 @@ def recover(
     StatefulSet. The old data stays on each volume. If members have only left, and
     the others have a quorum, it restores nothing and adds the missing members.
 
-    In local mode, the command shows the plan, asks, and follows the recovery.
-    If it is interrupted, the same command continues the recovery.
+    In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
+    asks, and follows the recovery. In local mode, the same command continues
+    a recovery that was interrupted.
 
     Exit codes with --watch, or in local mode: 0 recovered, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
@@ -123,21 +121,12 @@ async def _recover(fields: dict[str, Any], actions: list[Action], show: start.Sh
         return await start.wait_for_plan(request, show)
     async with connection.connect() as client:
         run = await start.start_on_shared_worker(client, request)
-        if not show.watch:
+        if not (show.watch or start.plugin_asks()):
             print_started(run, as_json=show.as_json)
             return Exit.OK
-        by, narrator = request.requested_by or "the command line", Narrator(show.console)
-        approver = attend.Approver(client, by=by, confirm=confirm)
-
-        async def approve(progress: Progress, view: ProgressView) -> None:
-            if progress.waiting_for == questions.APPROVAL:
-                await approver.answer(await run.describe(), progress, view)
-
-        narrator.say(start.started(run))
+        approver = attend.Approver(client, by=request.requested_by or start.NO_NAME, confirm=confirm)
         is_asked_here = confirm is not None or terminal.is_present()
-        with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
-            ending = await follow(run, view, approve if is_asked_here else None, only_approval=True)
-        return await start.report(run, request, ending, show)
+        return await start.follow_on_shared_worker(run, request, show, approver if is_asked_here else None)
 
 
 def _request_of(fields: dict[str, Any], actions: list[Action], confirm: Text) -> RecoveryRequest:

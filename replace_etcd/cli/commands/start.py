@@ -6,9 +6,11 @@ from `--input` or the workflow's default applies.
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import secrets
 import shlex
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -20,15 +22,25 @@ from rich.console import Console
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError, WorkflowAlreadyStartedError
+from temporalio.service import RPCError
 
-from replace_etcd.cli import attend, connection, invocation, options, requests
+from replace_etcd.cli import (
+    attend,
+    connection,
+    invocation,
+    options,
+    questions,
+    requests,
+    same_cluster,
+    terminal,
+)
 from replace_etcd.cli.connection import retry_during_outage
-from replace_etcd.cli.exits import CliError, Exit, run_command
+from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
 from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.options import Text
 from replace_etcd.cli.procedures import Changes
 from replace_etcd.cli.render import json_output
-from replace_etcd.cli.render.plan import print_next_start
+from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import (
     print_ending,
@@ -43,9 +55,10 @@ from replace_etcd.models.failed_replicas import (
     FailedReplicasRequest,
     FailedReplicasResult,
 )
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.result import Outcome
+from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.answer_commands import user_cluster_of
@@ -58,6 +71,7 @@ Run = WorkflowHandle[Any, Any]
 Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
 ONLY_FOR_START = ("reason", "at_once", "require_approval", "dry_run", "yes", "watch")
 ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval", "take_over"}
+NO_NAME = "the command line"
 ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
 FLEET_INTERRUPTED = "stopped watching; replacements that have started continue"
 
@@ -76,7 +90,7 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show the plan, lik
 Yes = Annotated[
     bool,
     typer.Option(
-        "--yes", "-y", help="In local mode: approve the plan without asking. It answers no other question."
+        "--yes", "-y", help="Where the command would ask: approve the plan. It answers no other question."
     ),
 ]
 Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="List every check, and every step in detail.")]
@@ -181,8 +195,9 @@ def start(
 
     Refused, with exit code 3, if a replacement of this user cluster is already running.
 
-    In local mode, the command shows the plan, asks, and follows the replacement.
-    If it is interrupted, the same command continues the replacement.
+    In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
+    asks, and follows the replacement. In local mode, the same command continues
+    a replacement that was interrupted.
 
     Exit codes with --watch, or in local mode: 0 replaced, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
@@ -247,14 +262,21 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
         return await wait_for_plan(request, show)
     if invocation.is_local():
         return await start_locally(request, show, yes=yes)
+    # Whoever gives --require-approval wants a person to approve, so --yes does not answer that.
+    for_a_person = fields["require_approval"] or getattr(request, "require_approval", False)
+    asks = plugin_asks() and not request.dry_run and not (yes and for_a_person)
+    if asks and isinstance(request, ReplacementRequest):
+        request = request.model_copy(update={"require_approval": True})
     async with connection.connect() as client:
         run = await start_on_shared_worker(client, request)
-        if show.watch:
-            narrator = Narrator(show.console)
-            narrator.say(started(run))
-            with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
-                ending = await follow(run, view)
-            return await report(run, request, ending, show)
+        approver = attend.Approver(client, by=request.requested_by or NO_NAME, yes=yes) if asks else None
+        try:
+            if asks or show.watch:
+                return await follow_on_shared_worker(run, request, show, approver)
+        except asyncio.CancelledError:
+            if approver and not (approver.has_answered or for_a_person):
+                await _withdraw(run)
+            raise
     if is_fleet:
         print_fleet_started(run.id, as_json=show.as_json)
     else:
@@ -262,9 +284,40 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
     return Exit.OK
 
 
+def plugin_asks() -> bool:
+    """Whether a command for a shared worker shows the plan and asks without being told to."""
+    return same_cluster.applies() and terminal.is_present()
+
+
+async def follow_on_shared_worker(
+    run: Run, request: Request, show: Show, approver: attend.Approver | None
+) -> int:
+    """Follow the run to its end and return the exit code. An `approver` answers the question for approval."""
+
+    async def approve(progress: Progress, view: ProgressView) -> None:
+        if approver and progress.waiting_for == questions.APPROVAL:
+            await approver.answer(await run.describe(), progress, view)
+
+    narrator = Narrator(show.console)
+    narrator.say(started(run))
+    with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
+        ending = await follow(run, view, approve if approver else None, only_approval=True)
+    return await report(run, request, ending, show)
+
+
+async def _withdraw(run: Run) -> None:
+    """After Ctrl-C, cancel a run whose plan nobody has approved: it would wait, and block the next start."""
+    progress = await replacements.progress(run)
+    if progress and progress.phase in (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL):
+        with suppress(RPCError):  # it has just ended
+            await run.cancel()
+            print_message(f"{run.id} is cancelled, because its plan was not approved; nothing was changed")
+
+
 async def start_on_shared_worker(client: Client, request: Request) -> Run:
     """Start the workflow, and warn if no worker polls its task queue."""
     task_queue = connection.task_queue()
+    await connection.require_same_cluster(client, getattr(request, "user_cluster", None))
     run = await _start_workflow(client, request, task_queue)
     await retry_during_outage(run, lambda: connection.warn_without_worker(client, task_queue))
     return run
@@ -275,6 +328,7 @@ async def wait_for_plan(request: Request, show: Show) -> int:
     task_queue = connection.task_queue()
     async with connection.connect() as client:
         await connection.require_worker(client, task_queue)
+        await connection.require_same_cluster(client, getattr(request, "user_cluster", None))
         run = await _start_workflow(client, request, task_queue)
         async with connection.deleted_unless_taken(client, run, task_queue):
             ending = await retry_during_outage(run, lambda: replacements.ending(run))
@@ -378,7 +432,8 @@ async def report(run: Run, request: Request, ending: replacements.Ending, show: 
         )
         return report_ending(ending)
     console = show.console
-    if request.dry_run and fleet and fleet.replicas:
+    if request.dry_run and fleet:
+        print_cluster(console, fleet.cluster)
         print_failed_replicas(console, fleet.replicas)
     print_ending(console, ending, verbose=show.verbose)
     if ending.outcome is Outcome.PLANNED:

@@ -63,6 +63,7 @@ async def take_over(
     # In local mode the queue is fixed, so that the same command continues a take-over that was interrupted.
     task_queue = f"local.take-over.{user_cluster}" if invocation.is_local() else connection.task_queue()
     async with connection.connect(task_queue) as client:
+        await connection.require_same_cluster(client, user_cluster)
         handle = await _start(client, request, task_queue)
         await connection.warn_without_worker(client, task_queue)
         try:

@@ -16,6 +16,7 @@ from rich.text import Text
 from replace_etcd.cli import invocation
 from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_text, without_commands
 from replace_etcd.models.advice_text import printable, way_out_of
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.overview import changes_of
@@ -41,6 +42,7 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
     print_diagnosis(console, plan.diagnosis)
     if verbose:
         _print_details(console, checks, [] if plan.recovery else plan.actions, plan.drained)
+    print_cluster(console, plan.cluster)
     print_changes(console, changes_of(plan))
     print_findings(console, checks, offers_more=not verbose)
     for check in plan.refusals if is_needless else []:
@@ -59,6 +61,7 @@ def print_plan_to_approve(console: Console, progress: Progress, *, verbose: bool
         _print_details(console, progress.verdicts, steps, progress.drained)
     elif not overview.changes:  # the worker is of a release without the overview
         _print_details(console, [], progress.actions, [pod for pod in progress.drained if pod.evict])
+    print_cluster(console, progress.cluster)
     print_changes(console, overview.changes)
     print_findings(console, progress.verdicts, offers_more=not verbose)
     print_findings_of_replicas(console, overview.findings)
@@ -74,6 +77,12 @@ def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
             print_line(console, f"the last lines of the log of {member.pod}:")
         for line in member.log:
             print_line(console, f"  | {line}", "dim")
+
+
+def print_cluster(console: Console, cluster: ClusterIdentity | None) -> None:
+    """Print the Kubernetes cluster of a plan. A worker of release 0.3.0 or older names none."""
+    if cluster:
+        print_prose(console, str(cluster), label=Text("in    ", "cyan"))
 
 
 def print_changes(console: Console, changes: Sequence[str]) -> None:

@@ -17,6 +17,7 @@ def from_kubeconfig(paths: str, context: str | None) -> Connection:
     chosen = found.context(context)
     cluster = found.cluster_of(chosen)
     configuration, user = _configuration(cluster), chosen.text("user")
+    configuration.context = chosen.name
     if not configuration.host.startswith("https:"):
         return Connection(configuration, Credentials(without_credentials(found.users.get(user), cluster)))
     return Connection(configuration, Credentials(user_of(paths, user, cluster)))

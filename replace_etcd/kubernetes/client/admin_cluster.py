@@ -54,6 +54,7 @@ class KubernetesCluster:
     def __init__(self, target: Configuration | Connection, limit: TokenBucket | None = None) -> None:
         """Without a `Connection`, the API server is contacted without credentials."""
         self._connection = target if isinstance(target, Connection) else Connection(target, Credentials())
+        self.configuration = self._connection.configuration
         limit = limit or TokenBucket(0, 1)
         self._server = ApiServer(self._connection, limit)
         self._websockets = WebSockets(self._connection, limit)

@@ -21,3 +21,5 @@ class Configuration:
     verify_ssl: bool = True
     tls_server_name: str | None = None
     proxy: str | None = None
+    context: str = ""
+    """The name of the kubeconfig's context; empty in a Pod."""

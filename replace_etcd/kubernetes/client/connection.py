@@ -52,6 +52,12 @@ class Connection:
         return credential
 
     @property
+    def configuration(self) -> Configuration:
+        """Where the API server is. A Pod has the official client's class, which lacks some fields."""
+        own = self._configuration
+        return own if isinstance(own, Configuration) else Configuration(host=self._server)
+
+    @property
     def identity_problem(self) -> str:
         """The likely reason for a 401 from the API server, and the remedy."""
         return self._credentials.problem

@@ -28,7 +28,7 @@ def check_starts(state: PreflightState) -> None:
         state.findings.ok(NAME, "; ".join(listed))
         return
     way_out = WayOut(
-        sentence="find out why the survivor started recently",
+        sentence="find out why",
         commands=[_logs_command(state.namespace, pod, container, restarts=starts[pod][1]) for pod in recent],
         afterwards=(
             '`"member-initialized":false` in the log means that the survivor started without data:'

@@ -29,7 +29,8 @@ KUBECONFIG = {
 def _own_environment(tmp_path):
     (tmp_path / ".kube").mkdir()
     (tmp_path / ".kube" / "config").write_text(json.dumps(KUBECONFIG))
-    with mock.patch.dict(os.environ, {"HOME": str(tmp_path)}, clear=True):
+    of_the_suite = {name: value for name, value in os.environ.items() if name.startswith("TEST_")}
+    with mock.patch.dict(os.environ, of_the_suite | {"HOME": str(tmp_path)}, clear=True):
         yield
     invocation.begin(invocation.PROGRAM, [])
 
@@ -178,7 +179,6 @@ def test_default_profile_of_the_temporal_cli_counts_as_configured(received, tmp_
     ("line", "words"),
     [
         ("start x --context b", "--context selects the cluster only together with --local"),
-        ("kubectl start --kubeconfig f -n x --address t:1", "--kubeconfig selects the cluster only"),
         ("start x --local --address t:1", "--address selects a shared Temporal"),
         ("start x --user-cluster y", "two user clusters were given, x and y"),
         ("kubectl start -A -n x", "--user-cluster cannot be used with --all-failed"),

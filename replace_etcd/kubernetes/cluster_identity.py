@@ -1,0 +1,37 @@
+"""Reads the identity of the cluster that a client is connected to."""
+
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import NAMESPACE, AdminCluster
+from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kubernetes.client.configuration import Configuration
+from replace_etcd.models.cluster_identity import ClusterIdentity
+
+LONGEST = 253
+
+
+async def identify(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIdentity:
+    """Return the cluster's name, address and UID. The permission to read the UID is optional."""
+    found = None
+    with suppress(Forbidden):
+        found = await cluster.get(NAMESPACE, "kube-system")
+    uid = found["metadata"]["uid"] if found else ""
+    return name_of(cluster, admin_cluster).model_copy(update={"uid": uid})
+
+
+async def identify_for_plan(cluster: AdminCluster, admin_cluster: str) -> ClusterIdentity:
+    """Return the cluster's name and address; the UID only for an unnamed Pod, whose address many clusters share."""
+    named = name_of(cluster, admin_cluster)
+    if named.server and not named.name:
+        with suppress(ReplacementError):  # the checks report an API server that does not answer
+            return await identify(cluster)
+    return named
+
+
+def name_of(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIdentity:
+    """Return the name and the address with which the client was made, without a password in the address."""
+    configuration: Configuration = getattr(cluster, "configuration", Configuration())
+    address = urlsplit(configuration.host)
+    server = address._replace(netloc=address.netloc.rpartition("@")[2]).geturl().rstrip("/")
+    return ClusterIdentity(name=(admin_cluster or configuration.context)[:LONGEST], server=server[:LONGEST])
