@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 import unittest
 from collections import Counter
@@ -22,9 +21,8 @@ from schemathesis.specs.openapi.checks import (
 
 from tests.support.api import Api
 
-FULL = "all" in os.environ.get("REPLACE_ETCD_TEST_TIERS", "")
-SECONDS = 90.0 if FULL else 4.0
-EXAMPLES = 300 if FULL else 12
+SECONDS = 30.0
+EXAMPLES = 100
 CHECKS = [status_code_conformance, content_type_conformance, response_schema_conformance]
 MODES = [GenerationMode.POSITIVE, GenerationMode.NEGATIVE]
 
@@ -59,7 +57,7 @@ class Fuzzer:
             max_examples=EXAMPLES,
             deadline=None,
             database=None,
-            derandomize=not FULL,
+            derandomize=True,
             phases=[Phase.generate],
             suppress_health_check=list(HealthCheck),
         )

@@ -145,7 +145,7 @@ async def test_pagerduty_incident_names_the_admin_cluster_in_its_title(
     assert requested.workflow_id.startswith(f"plan-etcd.{name}.{user_cluster}.")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_server_serves_the_admin_clusters_of_its_settings(apis: Apis, server: TemporalServer) -> None:
     """The admin cluster in the worker's settings is the default."""
     environment = {

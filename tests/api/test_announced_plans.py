@@ -66,6 +66,7 @@ async def test_plan_of_a_person_is_not_announced(client, api, script, user_clust
     assert script.notices == []
 
 
+@pytest.mark.tier("ci")
 async def test_refusal_is_announced_only_if_it_is_news(client, script, fire):
     async def announced(alert, answer):
         script.answers["preflight"], before = answer, len(script.notices)

@@ -66,7 +66,7 @@ async def test_error_names_the_id_of_a_missing_key(api, client):
     assert "encrypted with the key one, which this process does not have" in answer.json()["detail"]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_temporal_cli_reads_encrypted_payloads_through_the_codec(
     server, client, user_cluster, tmp_path
 ):

@@ -43,6 +43,7 @@ async def fill(kubeconfig: Path) -> None:
         await create_etcd(admin, "lost", ["n0", "n1", "n2"], failed=[1, 2])
 
 
+@pytest.mark.tier("ci")
 async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     client: Client, terminal: cli.Terminal, apis: Apis, script: Script, kubeconfig: Path
 ) -> None:

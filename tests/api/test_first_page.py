@@ -32,7 +32,7 @@ def alert(user_cluster, status="firing"):
     return {"alerts": [{"status": status, "labels": labels, "startsAt": "2026-01-01T00:00:00Z"}]}
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
     client, api, script, user_cluster
 ):
@@ -66,7 +66,7 @@ async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
         await bob.sees("/", "Nothing waits for a person")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_plan_of_an_alert_needs_a_person_until_the_alert_is_resolved(client, api, script, user_cluster):
     async with working(client, script):
         fired = await api.post("/v1/webhooks/alertmanager", alert(user_cluster), "monitoring")

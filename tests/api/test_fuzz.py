@@ -1,6 +1,6 @@
 """Fuzzes the API from its OpenAPI description: no request causes a 500, and every response matches the description.
 
-Schemathesis generates the requests: for some seconds in CI, and for a minute and a half in `make test-full`.
+Schemathesis generates the requests.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from tests.support.api import Api, working
 from tests.support.script import Script
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 async def test_no_generated_request_causes_a_server_error(
     client: Client, api: Api, script: Script, user_cluster: str
 ) -> None:

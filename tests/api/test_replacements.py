@@ -40,7 +40,7 @@ async def test_a_start_is_accepted_and_followed_to_its_end(
         assert answer.status_code == 202, answer.text
         run_id = answer.json()["id"]
         assert answer.headers["location"] == f"/v1/replacements/{run_id}"
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         seen = (await api.get(answer.headers["location"])).json()
         assert (seen["running"], seen["worker"], seen["phase"]) == (True, True, "draining")
         assert (seen["requested_by"], seen["current"]) == ("ann", "drain_node")
@@ -143,7 +143,7 @@ async def test_held_replacement_reports_its_reason(
     guarding = script.block("stand_guard")
     async with working(client, script):
         run_id = (await api.post("/v1/replacements", {"user_cluster": user_cluster})).json()["id"]
-        await guarding.wait()
+        await asyncio.wait_for(guarding.wait(), 60)
         holds = await standing(api, run_id, phase="held", waiting_for="resolve")
         body = {"choice": "abandon"}
         assert (await api.post(f"/v1/replacements/{run_id}/resolve", body, "bob")).status_code == 200
@@ -207,7 +207,7 @@ class TestRepeatedStart:
         key = {"Idempotency-Key": "mine"}
         async with working(client, script):
             first = await api.post("/v1/replacements", {"user_cluster": user_cluster})
-            await begun.wait()
+            await asyncio.wait_for(begun.wait(), 60)
             refused = await api.post("/v1/replacements", {"user_cluster": user_cluster}, **key)
             script.release("drain_node")
             await standing(api, first.json()["id"], running=False)
@@ -296,7 +296,7 @@ class TestWithoutAuditDatabase:
             api = apis.one(audit=f"postgresql://nobody@{address}/none")
             async with working(client, script):
                 first = await api.post("/v1/replacements", body)
-                await begun.wait()
+                await asyncio.wait_for(begun.wait(), 60)
                 repeat = await api.post("/v1/replacements", body)
                 seen = await api.get(first.headers["location"])
                 script.release("drain_node")
@@ -369,7 +369,7 @@ class TestAnswers:
         script.requests_cancellation_of = client.get_workflow_handle(f"replace-etcd.{user_cluster}")
         async with working(client, script):
             run_id = (await api.post("/v1/replacements", {"user_cluster": user_cluster})).json()["id"]
-            await begun.wait()
+            await asyncio.wait_for(begun.wait(), 60)
             resolve = await api.post(
                 f"/v1/replacements/{run_id}/resolve", {"choice": "retry", "reason": "now"}, "bob"
             )

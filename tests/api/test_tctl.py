@@ -1,7 +1,10 @@
 """The `tctl` commands of docs/start.md. No registry has `tctl`, so the SDK sends the requests that they stand for."""
 
+import asyncio
 import json
 import shlex
+
+import pytest
 
 from replace_etcd.temporal import replacements
 from tests.support.api import working
@@ -17,6 +20,7 @@ def commands(user_cluster):
     return {verb: dict(zip(words[::2], words[1::2], strict=True)) for verb, *words in typed}
 
 
+@pytest.mark.tier("all")
 async def test_commands_of_the_guide_start_approve_and_list_a_replacement(client, script, user_cluster):
     start, query, signal, observe, listing = commands(user_cluster).values()
     script.queue = start["--taskqueue"]
@@ -35,5 +39,5 @@ async def test_commands_of_the_guide_start_approve_and_list_a_replacement(client
         await waiting(run_of(start))
         assert (await run_of(query).query(query["--query_type"]))["waiting_for"] == "approval"
         await run_of(signal).signal(signal["--name"], json.loads(signal["--input"]))
-        assert (await run_of(observe).result()).approved_by == "alice"
+        assert (await asyncio.wait_for(run_of(observe).result(), 60)).approved_by == "alice"
     await until(is_listed)

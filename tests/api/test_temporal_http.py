@@ -34,6 +34,7 @@ async def typed(command: str) -> tuple[int, Any]:
     return process.returncode or 0, json.loads(out)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.needs("curl")
 async def test_curl_commands_of_the_guide_start_one_replacement_and_query_its_progress(
     client: Client, server: TemporalServer, script: Script, user_cluster: str
@@ -44,7 +45,7 @@ async def test_curl_commands_of_the_guide_start_one_replacement_and_query_its_pr
     async with working(client, script):
         code, first = await typed(start)
         assert (code, first["started"]) == (0, True)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         assert await typed(start) == (0, first)
         code, refused = await typed(start.replace("INC-77", "INC-78"))
         assert (code, "already" in refused["message"]) == (22, True)
@@ -56,5 +57,7 @@ async def test_curl_commands_of_the_guide_start_one_replacement_and_query_its_pr
 
         assert await eventually(draining)
         script.release("drain_node")
-        result = await client.get_workflow_handle(f"replace-etcd.{user_cluster}").result()
+        result = await asyncio.wait_for(
+            client.get_workflow_handle(f"replace-etcd.{user_cluster}").result(), 60
+        )
     assert result["outcome"] == "replaced"

@@ -1,5 +1,6 @@
 """The result, the queries and the state of a whole node fit into a payload, with the longest names and reasons."""
 
+import asyncio
 from datetime import UTC, datetime
 from itertools import accumulate
 
@@ -64,6 +65,7 @@ def test_every_payload_fits(names, text, taken):
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 async def test_real_server_takes_every_payload(client, apis, monkeypatch):
     monkeypatch.setattr(replace_failed_replicas, "MAX_HISTORY_EVENTS", 3000)
     script, names = Script(), [f"{number}".ljust(63, "x") for number in range(MOST_REPLICAS)]
@@ -96,7 +98,7 @@ async def test_real_server_takes_every_payload(client, apis, monkeypatch):
         found = await lookup.find(apis.one().services, first.result_run_id)
         await run.execute_update("decline", {"by": "ann"})
         with pytest.raises(WorkflowFailureError) as caught:
-            await run.result()
+            await asyncio.wait_for(run.result(), 480)
     result = FailedReplicasResult.model_validate(caught.value.cause.details[0])
     assert found.run_id == first.result_run_id != found.described.run_id, "it has continued as new"
     assert len(result.replicas) == len(rows) == len(progress.overview.changes) > 1200

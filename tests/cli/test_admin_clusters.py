@@ -74,7 +74,8 @@ async def admin_cluster(
             yield product
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 async def test_fleet_operations_do_not_touch_the_other_admin_cluster(tmp_path: Path) -> None:
     """Both have a failed member of the same name: `--all-failed` runs in Berlin, and a run is terminated in Paris."""
     async with (
@@ -122,7 +123,7 @@ async def test_fleet_operations_do_not_touch_the_other_admin_cluster(tmp_path: P
         await command(*word, "berlin", code=3)
         (swept,) = await sweep("paris")
         assert swept.reason == f"restore-etcd.paris.{LOST} is started"
-        await berlin.client.get_workflow_handle(f"restore-etcd.paris.{LOST}").result()
+        await asyncio.wait_for(berlin.client.get_workflow_handle(f"restore-etcd.paris.{LOST}").result(), 60)
         await command(*word, "paris")
 
         plan = await command("plan", "--node", f"{LOST}.node", "--json", "--admin-cluster", "paris")

@@ -95,7 +95,7 @@ async def test_confirm_node_down_requires_a_reason(
         silent = await terminal("confirm-node-down", user_cluster)
         script.answers["preflight"] = PreflightResult(plan=PLAN)
         taken = await terminal("confirm-node-down", user_cluster, "--by", "ann", "--reason", "power is off")
-        await run.result()
+        await asyncio.wait_for(run.result(), 60)
     assert silent.code == 2
     assert "--reason" in silent.err
     assert taken.code == 0
@@ -112,7 +112,7 @@ async def test_confirm_node_down_can_request_the_taint(
         run = await waiting(client, script, user_cluster, "node")
         script.answers["preflight"] = PreflightResult(plan=PLAN)
         await terminal("confirm-node-down", user_cluster, "--reason", "off", "--out-of-service")
-        await run.result()
+        await asyncio.wait_for(run.result(), 60)
     assert "taint_dead_node" in script.calls
 
 
@@ -180,7 +180,7 @@ async def test_ctrl_c_is_not_reported_as_a_timeout() -> None:
     sending = asyncio.create_task(
         replacements.answer(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=60))
     )
-    await run.calls.wait()
+    await asyncio.wait_for(run.calls.wait(), 60)
     sending.cancel()
     with suppress(asyncio.CancelledError):
         await sending

@@ -1,5 +1,6 @@
 """Runs whose workflow id a person chose, such as the Web UI's random UUID: commands and routes find and meet them."""
 
+import asyncio
 import shlex
 import uuid
 from contextlib import suppress
@@ -66,10 +67,10 @@ async def test_commands_find_the_run_and_a_second_start_meets_it(
 ):
     audit = {"REPLACE_ETCD_AUDIT": apis.audit}
     async with working(client, script):
-        await (await start(f"replace-etcd.{user_cluster}")).result()
+        await asyncio.wait_for((await start(f"replace-etcd.{user_cluster}")).result(), 60)
         run = await start(require_approval=True)
         await waiting(run)
-        await (await start(dry_run=True)).result()
+        await asyncio.wait_for((await start(dry_run=True)).result(), 60)
         for name in (user_cluster, run.id, run.run_id):
             assert (await terminal("status", name, "--json")).json["run_id"] == run.run_id
         second = await terminal("start", "--user-cluster", user_cluster)
@@ -78,8 +79,8 @@ async def test_commands_find_the_run_and_a_second_start_meets_it(
         assert f"{run.id} ({user_cluster})" in listed.out
         assert "approval" in (await ReplacementMetrics(client, script.queue).read())[WAITING]
         assert (await terminal("approve", user_cluster, "--by", "ann")).code == 0
-        assert (await run.result()).approved_by == "ann"
-        await (await start(dry_run=True)).result()
+        assert (await asyncio.wait_for(run.result(), 60)).approved_by == "ann"
+        await asyncio.wait_for((await start(dry_run=True)).result(), 60)
     assert (await terminal("watch", user_cluster, "--json")).json["run_id"] == run.run_id
     await api.services.audit.ask(lambda store: store.append(script.events))
     shown = await terminal("audit", "show", user_cluster, "--json", **audit)
@@ -104,7 +105,7 @@ async def test_routes_and_alerts_find_the_run(client, script, apis, user_cluster
         assert (await api.post(f"/v1/replacements/{user_cluster}/approve")).json()[
             "replacement"
         ] == run.run_id
-        await run.result()
+        await asyncio.wait_for(run.result(), 60)
     await api.services.audit.ask(lambda store: store.append(script.events))
     for name in (user_cluster, run.id):
         assert (await api.get(f"/v1/replacements/{name}/audit")).json()["replacement"]["run_id"] == run.run_id
@@ -121,7 +122,7 @@ async def test_recovery_shows_commands_that_answer_it(client, script, terminal, 
         shown = (await terminal("status", user_cluster)).out
         (command,) = [line for line in shown.splitlines() if "replace-etcd approve" in line]
         assert (await terminal(*shlex.split(command.replace("NAME", "kube-etcd"))[1:])).code == 0
-        assert (await run.result()).outcome == "recovered"
+        assert (await asyncio.wait_for(run.result(), 60)).outcome == "recovered"
 
 
 async def test_run_that_no_worker_has_begun_is_met(client, script, user_cluster, start):
@@ -149,6 +150,7 @@ async def test_run_of_another_admin_cluster_is_not_met(client, script, apis, use
     await replacements.handle(client, started.json()["workflow_id"], None).terminate()
 
 
+@pytest.mark.tier("ci")
 async def test_whole_node_meets_a_replacement_and_another_run_of_that_node(
     client, script, terminal, user_cluster, start
 ):

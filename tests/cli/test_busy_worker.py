@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from temporalio.api.enums.v1 import TaskQueueType
 from temporalio.api.taskqueue.v1 import TaskQueue
 from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
@@ -19,6 +20,8 @@ WITHIN = 300.0
 POLL = 0.05
 
 
+@pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 async def test_urgent_steps_run_first_and_the_others_are_reported_as_waiting(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:

@@ -30,6 +30,7 @@ async def surveyed(backend):
     return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None)).result
 
 
+@pytest.mark.tier("ci")
 async def test_a_fleet(backend, monkeypatch, capsys):
     monkeypatch.setattr(all_etcds, "FEW_ETCDS", 1)
     assert exit_code(await surveyed(backend)) == 3

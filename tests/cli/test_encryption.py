@@ -1,5 +1,6 @@
 """With encrypted payloads in Temporal, commands work as usual with the keys, and print one error without them."""
 
+import asyncio
 import json
 
 import pytest
@@ -25,7 +26,7 @@ async def test_commands_work_with_the_keys_and_name_a_missing_key(
         without = await terminal("watch", user_cluster)
         approved = await terminal("approve", user_cluster, "--by", "ann", **key)
         assert (approved.code, approved.err) == (0, "")
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         run = replacements.handle(client, f"replace-etcd.{user_cluster}", None)
         await until_it_said_something(run)
         assert "1 of 3 pods gone" in (await terminal("status", user_cluster, **key)).out

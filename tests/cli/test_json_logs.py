@@ -115,7 +115,7 @@ async def running(name: str, *words: str, **settings: str) -> AsyncIterator[Serv
         finally:
             with suppress(ProcessLookupError):
                 process.terminate()
-            await process.communicate()
+            await asyncio.wait_for(process.communicate(), WITHIN)
 
 
 @pytest.fixture

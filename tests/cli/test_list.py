@@ -6,6 +6,7 @@ import asyncio
 import re
 from dataclasses import replace
 
+import pytest
 from temporalio.client import Client
 
 from replace_etcd.cli.commands.list import Filters, query_of
@@ -19,6 +20,7 @@ from tests.support.terminal import Terminal, working
 QUOTE = "O'Brien"
 
 
+@pytest.mark.tier("ci")
 async def test_each_filter_selects_its_replacements(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
@@ -29,9 +31,9 @@ async def test_each_filter_selects_its_replacements(
         plan = await replacements.start(
             client, request.model_copy(update={"dry_run": True, "requested_by": "ann"}), script.queue
         )
-        await plan.result()
+        await asyncio.wait_for(plan.result(), 60)
         run = await replacements.start(client, request, script.queue)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         both = {run.id, plan.id}
         await _until_listed(client, replace(here, outcome="planned"), {plan.id})
         await _until_listed(client, replace(here, running=True), {run.id})

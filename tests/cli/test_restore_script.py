@@ -26,6 +26,12 @@ def test_arguments_and_exit_codes(tmp_path, words, code, said):
         "PATH": f"{Path(beside_python('replace-etcd')).parent}:/usr/bin:/bin",
     }
     done = subprocess.run(
-        [SCRIPT, *words], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+        [SCRIPT, *words],
+        cwd=tmp_path,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=60,
     )
     assert (done.returncode, said in done.stderr) == (code, True), done.stderr

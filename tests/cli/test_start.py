@@ -87,7 +87,7 @@ async def test_plan_is_printed_and_does_not_block_a_replacement(
     script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"drained": drained}))
     async with working(client, script):
         assert (await caller.start()).code == 0
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         people = await terminal("plan", *caller.words[1:])
         programs = await terminal("plan", *caller.words[1:], "--json")
         script.release("claim_replacement_record")
@@ -145,7 +145,7 @@ async def test_a_run_that_is_ended_from_outside_has_its_exit_code(
     begun = script.block("drain_node")
     async with working(client, script):
         process = await caller.begin("--watch")
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         await getattr(caller.run, how)()
         answer = await caller.end(process)
         script.release("drain_node")
@@ -159,7 +159,7 @@ async def test_second_replacement_is_refused_with_a_message(
     begun = script.block("drain_node")
     async with working(client, script):
         assert (await caller.start()).code == 0
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         answer = await caller.start()
         script.release("drain_node")
     assert answer.code == 3
@@ -222,7 +222,7 @@ async def test_interrupting_the_command_does_not_stop_the_replacement(
     begun = script.block("drain_node")
     async with working(client, script):
         process = await caller.begin("--watch")
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         process.send_signal(signal.SIGINT)
         answer = await caller.end(process)
         script.release("drain_node")

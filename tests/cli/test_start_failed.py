@@ -54,6 +54,7 @@ async def test_each_replica_is_reported_when_it_has_ended(
     assert answer.out.endswith("replaced: 1 replaced\n")
 
 
+@pytest.mark.tier("ci")
 async def test_watch_shows_claims_and_volumes_then_the_step_of_each_replica(
     client: Client, terminal: Terminal, script: Script, user_cluster: str, node: str
 ) -> None:

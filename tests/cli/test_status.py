@@ -30,7 +30,7 @@ async def test_running_replacement_shows_its_steps(
     begun = script.block("drain_node", saying="1 of 3 pods gone")
     async with working(client, script):
         run = await replacements.start(client, request_, script.queue)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         await until_it_said_something(run)
         people, programs = (
             await terminal("status", request_.user_cluster),

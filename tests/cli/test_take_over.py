@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from temporalio.client import Client
 
@@ -59,7 +61,7 @@ async def test_take_over_is_refused_while_the_janitor_runs(
     begun = script.block(TAKE)
     async with working(client, script):
         first = await terminal.begin("take-over", user_cluster, *REASON)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         second = await terminal("take-over", user_cluster, *REASON)
         script.release(TAKE)
         assert (await terminal.end(first)).code == 0

@@ -30,7 +30,7 @@ async def test_watch_shows_earlier_steps_and_current_progress(
     script.fail("drain_node")
     async with working(client, script):
         await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         process = await terminal.begin("watch", user_cluster)
         assert process.stdout is not None
         lines = [line.decode() async for line in _until(process.stdout, "2 of 5 pods gone")]
@@ -51,6 +51,7 @@ async def _until(stream: asyncio.StreamReader, words: str) -> AsyncIterator[byte
                 return
 
 
+@pytest.mark.tier("all")
 async def test_watch_survives_a_short_outage_of_temporal(
     client: Client, server: TemporalServer, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
@@ -62,7 +63,7 @@ async def test_watch_survives_a_short_outage_of_temporal(
     ):
         start = ("start", "--user-cluster", user_cluster, "--watch")
         process = await terminal.begin(*start, TEMPORAL_ADDRESS=address)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
         assert process.stdout is not None
         words = "Temporal does not answer: context deadline exceeded"
         lines = [line.decode() async for line in _until(process.stdout, words)]
@@ -74,7 +75,7 @@ async def test_watch_survives_a_short_outage_of_temporal(
     assert "Temporal answers again" in answer.out
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
     client: Client, server: TemporalServer, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
@@ -100,6 +101,7 @@ async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
     assert (rest.code, rest.err) == (0, "")
 
 
+@pytest.mark.tier("all")
 async def test_new_worker_reports_the_start_time_of_the_next_step(
     client: Client, script: Script, user_cluster: str
 ) -> None:
@@ -107,7 +109,7 @@ async def test_new_worker_reports_the_start_time_of_the_next_step(
     begun = script.block("drain_node")
     async with working(client, script):
         run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
-        await begun.wait()
+        await asyncio.wait_for(begun.wait(), 60)
     begun.clear()
     async with working(client, script), asyncio.timeout(60):
         await begun.wait()
@@ -144,7 +146,7 @@ async def test_ended_replacement_reports_its_outcome_without_a_worker(
 ) -> None:
     async with working(client, script):
         run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
-        await run.result()
+        await asyncio.wait_for(run.result(), 60)
     people, programs = await terminal("watch", user_cluster), await terminal("watch", run.id, "--json")
     assert (people.code, people.err) == (0, "")
     assert "done   verify_replacement" in people.out

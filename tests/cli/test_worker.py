@@ -72,6 +72,7 @@ async def test_missing_admin_cluster_is_reported(tmp_path: Path, server: Tempora
         assert said in await last_words(await start(TEMPORAL_ADDRESS=server.address, **named))
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
 async def test_a_certificate_that_has_expired_is_named(
     tmp_path: Path, server: TemporalServer, control_plane: ControlPlane, pki: AdminPki
@@ -119,6 +120,7 @@ async def test_worker_registers_the_search_attributes_and_stops_on_a_signal(
             assert await worker.wait() == 0
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("control_plane", ["simulated"], indirect=True)
 async def test_a_token_for_one_namespace_is_enough(
     server: TemporalServer, control_plane: ControlPlane
@@ -150,6 +152,7 @@ current-context: c
 """
 
 
+@pytest.mark.tier("all")
 async def test_the_command_worker_runs_the_worker() -> None:
     code, _, errors = await run_cli(["worker"], {"REPLACE_ETCD_API_BURST": "0"})
     assert code == 2

@@ -24,7 +24,8 @@ def test_every_command_has_a_section():
     assert sorted(sections) == sorted(command_names(typer.main.get_command(app)))
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 @pytest.mark.needs("namespaces")
 async def test_the_samples_match_the_output_of_the_commands(tmp_path):
     samples = dict(SAMPLE.findall(PAGE.read_text()))

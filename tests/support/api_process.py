@@ -66,7 +66,7 @@ async def serving(environment: dict[str, str]) -> AsyncIterator[Process]:
     finally:
         if process.returncode is None:
             process.terminate()  # killing only its client would leave the server running
-            await process.wait()
+            await asyncio.wait_for(process.wait(), WITHIN)
 
 
 async def url_of(api: Component) -> str:

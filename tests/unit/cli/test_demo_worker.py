@@ -1,5 +1,6 @@
 """The worker that the demo and the benchmarks start: it polls the task queue that the caller expects."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -26,7 +27,7 @@ async def test_worker_uses_the_given_task_queue_and_its_own_audit(
     monkeypatch.setenv("TEMPORAL_NAMESPACE", "another")
     worker = worker_process(tmp_path, "127.0.0.1:1", tmp_path / "kubeconfig", "benchmarks", api_qps=5)
     await worker.start()
-    await worker.wait()
+    await asyncio.wait_for(worker.wait(), 60)
     lines = worker.log.read_text().splitlines()
     assert "REPLACE_ETCD_TASK_QUEUE=benchmarks" in lines
     assert f"REPLACE_ETCD_AUDIT=sqlite:///{tmp_path / 'audit.db'}" in lines

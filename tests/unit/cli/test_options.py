@@ -85,7 +85,9 @@ from replace_etcd.cli import app
 assert CliRunner().invoke(app, {words}, env={env}).exit_code == 0
 sys.exit(", ".join(name for name in {heavy} if name in sys.modules) or 0)
 """
-    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    ended = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=False, timeout=60
+    )
     assert (ended.stderr.strip(), ended.returncode) == ("", 0)
 
 
@@ -108,7 +110,9 @@ sys.modules.update(lab=None, fastapi=None, uvicorn=None)
 from replace_etcd.cli import app
 app([{name!r}, "--help"])
 """
-    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    ended = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=False, timeout=60
+    )
     assert (ended.stderr, ended.returncode) == ("", 0)
 
 

@@ -62,13 +62,14 @@ def answering(reply):
                     connection.sendall(reply)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        thread = threading.Thread(target=serve)
+        thread = threading.Thread(target=serve, daemon=True)
         thread.start()
         try:
             yield f"127.0.0.1:{listener.getsockname()[1]}"
         finally:
             listener.shutdown(socket.SHUT_RDWR)
-            thread.join()
+            thread.join(60)
+            assert not thread.is_alive(), "a client has kept its connection open"
 
 
 @pytest.mark.parametrize(
