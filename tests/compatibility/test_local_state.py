@@ -30,5 +30,5 @@ async def test_run_that_was_killed_after_the_removal_is_finished(release, tmp_pa
         assert f"continuing replace-etcd.{namespace}" in continued.text
         members = backend.nodes.clusters[namespace].etcd.view("kube-etcd-0").members
         assert [(bool(member.name), member.learner) for member in members] == [(True, False)] * 3
-        (run,) = json.loads((await ann.runs("audit", "list", "--json")).out)["items"]
+        (run,) = json.loads((await ann.runs("audit", "list", "-n", namespace, "--json")).out)["items"]
         assert run["outcome"] == "replaced"
