@@ -7,7 +7,6 @@ until its cells run alone, which identifies the failing cell.
 
 from __future__ import annotations
 
-import json
 import sys
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -282,9 +281,3 @@ def _before_turn(one: Row, other: Row) -> bool:
         here.way is there.way or here.way is not Way.FORWARD or here.place < there.turn
         for here, there in ((one, other), (other, one))
     )
-
-
-def as_json(cell: Cell, verdict: str) -> str:
-    """One line of a results file."""
-    row = cell.row
-    return json.dumps({"way": row.way, "activity": row.activity, "fault": cell.fault, "verdict": verdict})

@@ -188,7 +188,7 @@ class RealEtcd:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
         )
-        output, errors = await process.communicate()
+        output, errors = await asyncio.wait_for(process.communicate(), END_WITHIN)
         return Answer(output.decode(), errors.decode(), process.returncode or 0)
 
     def peer_url(self, name: str) -> str:

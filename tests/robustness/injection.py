@@ -128,7 +128,7 @@ class FaultyRun(ABC):
                 self._tasks.append(asyncio.create_task(watch))
             outcome = await while_it_comes_on(self._end(), self._progress, standstill=STANDSTILL)
         except TimeoutError:
-            self.verdict.wrong = [f"it did not end: {self._state()}; {await _pending(self._handle)}"]
+            self.verdict.wrong = [f"it did not end: {self.state()}; {await _pending(self._handle)}"]
             with suppress(RPCError):
                 await self._handle.terminate("its story is over")
             return None
@@ -281,7 +281,7 @@ class FaultyRun(ABC):
                 self._product.client, WORKFLOW_TYPE, "restore-etcd", self._namespace, self._queue
             )
             with suppress(WorkflowFailureError):
-                result: RestoreResult = await self._restoring.result()
+                result: RestoreResult = await asyncio.wait_for(self._restoring.result(), STANDSTILL)
                 said = ", ".join(f"{found.verdict}: {found.reason}" for found in result.records)
             if not await self._awaits_janitor():
                 return
@@ -341,7 +341,8 @@ class FaultyRun(ABC):
         """A measure of progress that grows with each fault, and each activity that is new to this scenario."""
         return len(self.verdict.reached), len(self._seen_in)
 
-    def _state(self) -> str:
+    def state(self) -> str:
+        """Say how far the scenario has come."""
         last = self.verdict.calls[-1].activity if self.verdict.calls else "nothing"
         missed = [cell.name for cell in self._scenario.cells if cell not in self.verdict.reached]
         said = f"; its worker said last: {self._mortal.last_words()}" if self._mortal is not None else ""

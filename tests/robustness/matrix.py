@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -29,6 +29,7 @@ Report = Callable[[Cell, str], None]
 Hire = Callable[[str], Component]
 """Makes the worker of a task queue."""
 CLEAN = "clean"
+RECORDED_WITHIN = 400.0
 ENDS = {
     Way.FORWARD: "replaced",
     Way.DEAD: "replaced",
@@ -50,6 +51,8 @@ class Result:
     """Stories that were wrong as a whole, and were taken apart."""
     hung: list[str] = field(default_factory=list)
     """Where workers hung, which were restarted."""
+    cut_off: list[str] = field(default_factory=list)
+    """The scenarios that were running at the deadline, and the last activity of each."""
     scenarios: int = 0
     kills: int = 0
 
@@ -74,7 +77,12 @@ class Matrix:
 
     async def rows(self, ways: Sequence[Way] = tuple(Way)) -> list[Row]:
         """Return the activities of each path, recorded from a run without faults."""
-        runs = await asyncio.gather(*(self.run_scenario(Scenario(way, ()), POLICIES[0]) for way in ways))
+        try:
+            async with asyncio.timeout(RECORDED_WITHIN), asyncio.TaskGroup() as group:
+                tasks = [group.create_task(self.run_scenario(Scenario(way, ()), POLICIES[0])) for way in ways]
+        except TimeoutError:
+            raise AssertionError(f"runs without any fault did not end: {self.result.cut_off}") from None
+        runs = [task.result() for task in tasks]
         for run in runs:
             if run.wrong or run.outcome != ENDS[run.scenario.way]:
                 raise AssertionError(
@@ -98,10 +106,13 @@ class Matrix:
             *held,
         ]
 
-    async def play(self, wanted: Sequence[Cell], report: Report = lambda *_: None) -> Result:
-        """Run every cell, in as many concurrent scenarios as allowed."""
+    async def play(self, wanted: Sequence[Cell], report: Report, within: float) -> Result:
+        """Run every cell, in as many concurrent scenarios as allowed. A cell may get no verdict by the deadline."""
         backlog = Backlog(wanted)
-        await asyncio.gather(*(self._play_from(backlog, report) for _ in range(self._hands)))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(within), asyncio.TaskGroup() as group:
+                for _ in range(self._hands):
+                    group.create_task(self._play_from(backlog, report))
         return self.result
 
     async def _play_from(self, backlog: Backlog, report: Report) -> None:
@@ -143,25 +154,29 @@ class Matrix:
         self.result.scenarios += 1
         policy = policy or POLICIES[number % len(POLICIES)]
         if not scenario.kills:
-            return await _told(ScenarioRun(self._product, self._pool, scenario, STEADY), policy)
+            return await self._told(ScenarioRun(self._product, self._pool, scenario, STEADY), policy)
         queue = f"killed-{number}"
         own = self._hire(queue)
         await own.start()
         mortal = Mortal(own)
         try:
-            return await _told(ScenarioRun(self._product, self._pool, scenario, queue, mortal), policy)
+            return await self._told(ScenarioRun(self._product, self._pool, scenario, queue, mortal), policy)
         finally:
             await own.kill()
             self.result.kills += mortal.kills
 
-
-async def _told(play: ScenarioRun, policy: str) -> CellResult:
-    """Run a scenario; an exception is reported as its failure, and does not end the other scenarios."""
-    try:
-        return await play.run(policy)
-    except Exception as error:
-        play.verdict.wrong = [repr(error)]
-        return play.verdict
+    async def _told(self, play: ScenarioRun, policy: str) -> CellResult:
+        """Run a scenario; an exception is reported as its failure, and does not end the other scenarios."""
+        try:
+            return await play.run(policy)
+        except asyncio.CancelledError:
+            self.result.cut_off.append(
+                f"{play.verdict.scenario.name or play.verdict.scenario.way}: {play.state()}"
+            )
+            raise
+        except Exception as error:
+            play.verdict.wrong = [repr(error)]
+            return play.verdict
 
 
 @asynccontextmanager

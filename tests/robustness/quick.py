@@ -1,26 +1,29 @@
-"""The quick tier of the fault matrix: every cell, against the model of etcd that is checked against real etcd.
+"""Runs cells of the fault matrix of a replacement, with the model of etcd or with real etcd.
 
-`python -m tests.robustness.quick [REGEX]` runs the cells with matching names, many in one replacement, and prints the
-table. The full tier runs the same cells with real etcd (tests/robustness/full.py).
+To repeat the cells whose names match: `python -m tests.robustness.quick [--real-etcd] REGEX`.
 """
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import re
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 import worker
 from tests.robustness.cells import Cell, Row, Way, cells
 from tests.robustness.full import key_of, table
-from tests.robustness.matrix import Result, a_matrix
+from tests.robustness.matrix import CLEAN, Result, a_matrix
 from tests.robustness.recovery.cells import ROWS
 from tests.support.faults.nodes import ModelCluster
+from tests.support.faults.real_etcd import RealCluster
 
-AT_ONCE = 20
+AT_ONCE, REAL_AT_ONCE = 20, 12
+WITHIN = 1800.0
 ELSEWHERE = {
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "the janitor has tests of its own",
@@ -49,30 +52,70 @@ def report(cell: Cell, said: str) -> None:
     print(f"{cell.name}: {said}", flush=True)  # noqa: T201 - the runner's output
 
 
+@dataclass
+class Played:
+    """The cells that were wanted, and their results."""
+
+    rows: list[Row]
+    wanted: list[Cell]
+    result: Result
+
+    @property
+    def summary(self) -> list[str]:
+        """The counts, then where workers hung and which scenarios the deadline ended."""
+        result = self.result
+        return [
+            f"{len(result.verdicts)} of {len(self.wanted)} cells played, {len(result.wrong)} of them wrong,"
+            f" in {result.scenarios} replacements with {result.kills} kills of a worker.",
+            *(f"A worker hung, and was restarted: {stacks}" for stacks in result.hung),
+            *(f"Running at the deadline: {scenario}" for scenario in result.cut_off),
+        ]
+
+    def problems(self, activity: str) -> list[str]:
+        """Return the activity's cells that are wrong or were not played, and its scenarios that failed as a whole."""
+        own = [cell for cell in self.wanted if cell.row.activity == activity]
+        if not own:
+            return [f"{activity} has no cell: no recorded run has reached it"]
+        verdicts = {cell.name: self.result.verdicts.get(cell, "not played") for cell in own}
+        return [
+            *(f"{name}: {said}" for name, said in verdicts.items() if said != CLEAN),
+            *(
+                f"wrong as a whole: {said}"
+                for said in self.result.apart
+                if any(name in said for name in verdicts)
+            ),
+        ]
+
+
 async def play(
-    chosen: Callable[[Cell], bool], ways: Sequence[Way] = tuple(Way)
-) -> tuple[list[Row], list[Cell], Result]:
-    """Run the chosen cells of these paths."""
+    chosen: Callable[[Cell], bool],
+    ways: Sequence[Way] = tuple(Way),
+    *,
+    real_etcd: bool = False,
+    within: float = WITHIN,
+) -> Played:
+    """Run the chosen cells of these paths. With real etcd the worker has the timeouts that are deployed."""
+    etcd, at_once = (RealCluster, REAL_AT_ONCE) if real_etcd else (ModelCluster, AT_ONCE)
     with tempfile.TemporaryDirectory(prefix="faults-") as name:
-        async with a_matrix(Path(name), ModelCluster, AT_ONCE, hurry=True) as matrix:
+        async with a_matrix(Path(name), etcd, at_once, hurry=not real_etcd) as matrix:
             rows = await matrix.rows(ways)
             wanted = [cell for cell in cells(rows) if chosen(cell)]
-            return rows, wanted, await matrix.play(wanted, report)
+            return Played(rows, wanted, await matrix.play(wanted, report, within))
 
 
 def main() -> int:
-    """0 where every cell is clean, and no activity of the product is missing in the table."""
-    name = re.compile(" ".join(sys.argv[1:]))
-    rows, wanted, result = asyncio.run(play(lambda cell: bool(name.search(cell.name))))
-    verdicts = {key_of(cell): said for cell, said in result.verdicts.items()}
-    missing = activities() - set(ELSEWHERE) - {row.activity for row in rows}
-    summary = (
-        f"{len(wanted)} cells in {result.scenarios} replacements, the worker killed {result.kills} times"
-    )
-    print("\n".join([*table(rows, verdicts), summary, *result.apart, *result.wrong, *result.hung]))  # noqa: T201
-    if missing:
-        print(f"without a row: {', '.join(sorted(missing))}")  # noqa: T201
-    return 1 if result.wrong or result.apart or missing or set(result.verdicts) != set(wanted) else 0
+    """Return 0 if some cells match and all of them are clean."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("cells", type=re.compile, help="a regular expression for the names of cells")
+    parser.add_argument("--real-etcd", action="store_true", help="the newest etcd, instead of the model")
+    given = parser.parse_args()
+    played = asyncio.run(play(lambda cell: bool(given.cells.search(cell.name)), real_etcd=given.real_etcd))
+    verdicts = {key_of(cell): said for cell, said in played.result.verdicts.items()}
+    problems = [
+        said for name in {cell.row.activity for cell in played.wanted} for said in played.problems(name)
+    ]
+    print("\n".join([*table(played.rows, verdicts), *problems, *played.summary]))  # noqa: T201
+    return 1 if problems or not played.wanted else 0
 
 
 if __name__ == "__main__":

@@ -494,6 +494,7 @@ async def test_the_model_gives_the_answer_of_the_table(asked: str) -> None:
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
 async def test_real_etcd_gives_the_answers_of_the_table(tmp_path: Path) -> None:
     """The rows run concurrently, since each spends most of its time in etcd's own timeouts."""
     at_once = asyncio.Semaphore(AT_ONCE)

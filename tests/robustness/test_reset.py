@@ -18,6 +18,7 @@ WITHIN = 480.0
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
 async def test_the_new_member_is_kept_and_its_node_stays_schedulable(tmp_path):
     async with product_on_model(tmp_path, ModelCluster) as product:
         process = matrix_worker(tmp_path, QUEUE, product.proxy, product.temporal, hurry=True)

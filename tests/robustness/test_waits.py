@@ -28,6 +28,7 @@ POLL = 0.05
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
 async def test_replacement_waiting_for_its_node_does_not_block_other_replacements(tmp_path: Path) -> None:
     async with product_on_model(tmp_path, ModelCluster) as product:
         one_at_a_time = matrix_worker(

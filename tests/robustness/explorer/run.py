@@ -68,8 +68,9 @@ async def explore(
 async def _play(context: RunContext, schedule: Schedule, story: RunLog) -> None:
     context.replica, context.request = schedule.replica, schedule.request
     await context.lab.start_traffic(2)
-    while not (members := await context.lab.members()):  # noqa: ASYNC110 - an election announces nothing
-        await asyncio.sleep(AGAIN)
+    async with asyncio.timeout(STANDSTILL):
+        while not (members := await context.lab.members()):  # noqa: ASYNC110 - an election announces nothing
+            await asyncio.sleep(AGAIN)
     old_member_id = next(member.id for member in members if member.name == schedule.replica)
     await context.lab.destroy(schedule.replica, schedule.damage)
     evidence = await context.lab.evidence()  # its member list is empty where the leader has just died

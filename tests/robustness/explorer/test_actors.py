@@ -32,6 +32,7 @@ CRASHES = [Fault("temporal-kill", LONG), Fault("api-kill", LONG), Fault("workers
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 @pytest.mark.needs("namespaces")
 async def test_faults_that_are_broken_off_are_lifted(tmp_path: Path) -> None:
     async with (

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import base64
 from collections.abc import Collection
+from contextlib import suppress
 
 from lab.fixture import user_cluster as fixture
 from lab.fixture.names import CONTAINER, DISRUPTION_BUDGET, REPLICAS, SECRET, STATEFUL_SET, claim_of
@@ -27,6 +28,7 @@ RECORD = "kube-etcd-replacement"
 SHARED_NODE = "shared"
 CLUSTER_NAME = "kubernetes.googleapis.com/cluster-name"
 POLL = 0.05
+COUNTED_WITHIN = 120.0
 
 
 def node_of(namespace: str, replica: str) -> str:
@@ -142,11 +144,17 @@ def _tenant(namespace: str) -> Json:
 
 async def until_counted(client: KubeClient, namespace: str, healthy: int) -> None:
     """Wait until the status of the PDB counts this many healthy pods."""
-    while True:
-        budget = await client.get("poddisruptionbudgets", DISRUPTION_BUDGET, namespace)
-        if budget.get("status", {}).get("currentHealthy") == healthy:
-            return
-        await asyncio.sleep(POLL)
+    status = None
+    with suppress(TimeoutError):
+        async with asyncio.timeout(COUNTED_WITHIN):
+            while True:
+                status = (await client.get("poddisruptionbudgets", DISRUPTION_BUDGET, namespace)).get(
+                    "status", {}
+                )
+                if status.get("currentHealthy") == healthy:
+                    return
+                await asyncio.sleep(POLL)
+    raise TimeoutError(f"the PDB of {namespace} does not count {healthy} healthy pods: {status}")
 
 
 async def read_cluster_state(
