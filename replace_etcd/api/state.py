@@ -10,6 +10,7 @@ from replace_etcd.api.lookup import FoundRun, admin_cluster_of
 from replace_etcd.api.services import Services
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models import Message
+from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.plan import Check, DrainedPod, Plan
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
 from replace_etcd.temporal import replacements, search_attributes
@@ -22,6 +23,7 @@ FROM_PROGRESS = (
     "choices",
     "deadline",
     "reason",
+    "cluster",
     "verdicts",
     "actions",
     "drained",
@@ -53,6 +55,9 @@ class ReplacementState(Message):
     choices: list[str] = []
     deadline: datetime | None = None
     steps: list[Step] = []
+    cluster: ClusterIdentity | None = Field(
+        default=None, exclude_if=lambda cluster: not cluster, description="the Kubernetes cluster of the plan"
+    )
     verdicts: list[Check] = []
     actions: list[str] = Field(default=[], description="what the plan does, in this order")
     drained: list[DrainedPod] = Field(default=[], description="pods of the node, and whether each is evicted")
@@ -104,7 +109,14 @@ def _from_progress(progress: Progress) -> dict[str, object]:
 
 
 def _from_plan(plan: Plan | None) -> dict[str, object]:
-    return {"verdicts": plan.checks, "actions": plan.actions, "drained": plan.drained} if plan else {}
+    if plan is None:
+        return {}
+    return {
+        "cluster": plan.cluster,
+        "verdicts": plan.checks,
+        "actions": plan.actions,
+        "drained": plan.drained,
+    }
 
 
 async def _of_ended(services: Services, found: FoundRun) -> ReplacementState:

@@ -49,6 +49,8 @@ async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
         )
         assert (page.offers, "no end recorded" in page.text) == ({"Approve", "Decline"}, False)
 
+        assert (await api.get(f"/v1{path}")).json()["cluster"]["name"] == "berlin"
+
         own, read = await ann.open(path), await reader.open(path)
         assert (own.offers, read.offers) == ({"Decline"}, set())
         refused = await ann.press(own, "Approve", comment="mine")

@@ -77,7 +77,7 @@ class FailedReplicas:
         except ActivityError as error:
             why = f"cannot find the failed replicas: {reason_of(error.cause or error)}"
             raise ApplicationError(why, non_retryable=True) from error
-        self.state.admin_cluster = running.admin_cluster
+        self.state.admin_cluster, self.state.cluster = running.admin_cluster, found.cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
         fitting = sum(size <= ROOM_FOR_REPLICAS for size in accumulate(map(self._room_for, rows)))
         if fitting < len(rows) and versions.state_fits_a_payload():
@@ -217,7 +217,7 @@ class FailedReplicas:
         if child := await self._start(row):
             try:
                 result = await child
-                outcome, reason = result.outcome, result.reason
+                outcome, reason = result.outcome_to_act_on, result.reason
             except ChildWorkflowError as error:
                 outcome, reason = _ending(error.cause)
             await self._end(row, outcome, reason)
@@ -305,7 +305,7 @@ def _ending(cause: BaseException | None) -> tuple[Outcome, str]:
     if isinstance(cause, ApplicationError):
         if not cause.details:
             return Outcome.REFUSED, cause.message
-        return ReplacementResult.model_validate(cause.details[0]).outcome, cause.message
+        return ReplacementResult.model_validate(cause.details[0]).outcome_to_act_on, cause.message
     if isinstance(cause, CancelledError):
         return Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back"
     return Outcome.INTERRUPTED, f"ended from outside: {cause}"

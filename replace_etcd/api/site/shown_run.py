@@ -85,7 +85,7 @@ class ShownRun:
         if self.view.outcome:
             return self.view.outcome_in_words.replace("_", " "), state_of(self.view)
         if self.progress.waiting_for:
-            return QUESTIONS[self.progress.waiting_for]
+            return state_of_question(self.progress.waiting_for)
         if self.found.is_running and not self.is_live:
             return "no worker answers", "bad"
         if self.found.is_running:
@@ -130,6 +130,11 @@ class ShownRun:
     def is_irreversible(self) -> bool:
         """Whether the run is past its point of no return."""
         return self.progress.phase in IRREVERSIBLE
+
+
+def state_of_question(waiting_for: str) -> tuple[str, str]:
+    """The state of a run that waits for this question, which may be a newer worker's, and its CSS class."""
+    return QUESTIONS.get(waiting_for, (f"waiting for {waiting_for.replace('_', ' ')}", "bad"))
 
 
 def title_of(view: ReplacementView) -> str:
@@ -182,7 +187,11 @@ def _recorded_question(details: ReplacementDetails) -> dict[str, Any]:
 def _progress_of(plan: Plan | None, **fields: Any) -> Progress:
     if plan is not None:
         fields |= {"diagnosis": plan.diagnosis, "verdicts": plan.checks, "actions": plan.actions}
-        fields |= {"drained": plan.drained, "overview": Overview(changes=changes_of(plan))}
+        fields |= {
+            "cluster": plan.cluster,
+            "drained": plan.drained,
+            "overview": Overview(changes=changes_of(plan)),
+        }
     return Progress(phase=Phase.DONE, **fields)
 
 
@@ -218,13 +227,14 @@ async def _with_ending(
     ending = await replacements.ending(run)
     result = ending.result
     plan, steps = (result.plan, result.steps) if result else (shown.plan, shown.progress.steps)
-    ended: dict[str, Any] = {"outcome": ending.outcome, "finished_at": described.close_time}
+    outcome = result.outcome if result else ending.outcome
+    ended: dict[str, Any] = {"outcome": outcome, "finished_at": described.close_time}
     if result is not None:
         ended |= {"replica": result.replica or shown.view.replica, "approved_by": result.approved_by}
     return replace(
         shown,
         view=shown.view.model_copy(update=ended),
-        progress=_progress_of(plan, steps=steps, outcome=ending.outcome, reason=ending.reason),
+        progress=_progress_of(plan, steps=steps, outcome=outcome, reason=ending.reason),
         plan=plan,
         left=tuple(result.left) if result else (),
     )
