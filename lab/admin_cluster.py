@@ -113,7 +113,7 @@ class AdminCluster:
         self._etcd_pki = etcd_pki(options, self._certificates)
         objects = await self._objects(wanted)
         if not wanted.empty:
-            await self._start_user_cluster(objects)
+            await self._start_user_cluster(objects, has_neighbours=wanted.neighbours)
 
     async def _objects(self, wanted: Reset) -> Objects:
         """Render the user cluster's etcd; for real nodes, publish its images, too."""
@@ -127,14 +127,14 @@ class AdminCluster:
             raise ValueError(f"the patch cannot be applied to the StatefulSet: {error}") from error
         return objects
 
-    async def _start_user_cluster(self, objects: Objects) -> None:
+    async def _start_user_cluster(self, objects: Objects, *, has_neighbours: bool = True) -> None:
         stack = self._of_user_cluster
         self.gateway = self._gateway()
         stack.push_async_callback(self.gateway.close)
         self.workload = await stack.enter_async_context(Writers(self._gateway(), self.replicas))
         self.faults = Faults(self.nodes, self.data, self.client, self.shape)
         self.history = History(self.client, self.replicas, self.shape.budget)
-        await self._populate(objects)
+        await self._populate(objects, has_neighbours=has_neighbours)
         if self.shape.reconciled:
             controller = SeedController(self.client, self.shape)
             stack.push_async_callback(controller.stop)
@@ -144,13 +144,15 @@ class AdminCluster:
         self.history.start()
         stack.push_async_callback(self.history.stop)
 
-    async def _populate(self, objects: Objects) -> None:
+    async def _populate(self, objects: Objects, *, has_neighbours: bool) -> None:
         for replica in self.replicas:
             self._create_disk(node_of(replica), replica)
-        await fixture.apply(self.client, objects, self.shape)
+        await fixture.apply(self.client, objects, self.shape, has_neighbours=has_neighbours)
         await self._add_spare_disks()
         self._progress(f"{COUNT[len(self.replicas)]} nodes are registered, the user cluster is starting")
-        await observe.until_whole(self.client, len(self.replicas), self.shape.budget)
+        await observe.until_whole(
+            self.client, len(self.replicas), self.shape.budget, has_neighbours=has_neighbours
+        )
         await observe.until_healthy(self.gateway, self.replicas)
         if self.shape.authentication:
             password = self._etcd_pki.files.get(ROOT_PASSWORD, b"").decode()

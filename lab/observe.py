@@ -42,14 +42,15 @@ def is_ready(item: Json) -> bool:
     return any(entry["type"] == "Ready" and entry["status"] == "True" for entry in conditions)
 
 
-async def until_whole(client: KubeClient, members: int, budget: str) -> None:
+async def until_whole(client: KubeClient, members: int, budget: str, *, has_neighbours: bool = True) -> None:
     """Wait until every pod is Ready and the PodDisruptionBudgets have counted the pods."""
-    await until(lambda: _whole(client, members, budget))
+    others = API_SERVERS + OTHERS if has_neighbours else 0
+    await until(lambda: _whole(client, members, budget, others))
 
 
-async def _whole(client: KubeClient, members: int, budget: str) -> bool:
+async def _whole(client: KubeClient, members: int, budget: str, others: int) -> bool:
     found = await client.list("pods")
-    if len(found) < 2 * members + API_SERVERS + OTHERS or not all(is_ready(pod) for pod in found):
+    if len(found) < 2 * members + others or not all(is_ready(pod) for pod in found):
         return False
     budgets = await client.list("poddisruptionbudgets", NAMESPACE)
     counted = {b["metadata"]["name"]: b.get("status", {}).get("currentHealthy") for b in budgets}

@@ -39,5 +39,7 @@ class Reset(BaseModel):
     """A JSON patch for etcd's StatefulSet, applied before the StatefulSet is created."""
     images: list[Image] = []
     """Images to publish beside those of the fixture, or in their place."""
+    neighbours: bool = True
+    """Whether etcd has other workloads beside it, which a drain evicts or a recovery stops."""
     empty: bool = False
     """Create no user cluster, which leaves the nodes to a chart. Until the next reset there is nothing to judge."""

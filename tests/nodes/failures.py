@@ -17,7 +17,7 @@ ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
 NOT_CURED = "A replacement does not cure this."
 CURED = "A replacement cures this."
 NO_LOST_QUORUM = ("quorum is lost", "restore.md")
-IN_TURN = "from a running member to a lost quorum"
+IN_TURN = "from a running member to a wiped one"
 
 
 def flag(text):
@@ -228,7 +228,7 @@ async def disarm(product):
 
 
 async def two_are_damaged(product):
-    await damaged("wipe")(product)
+    await product.backend.damage()
     await product.backend.damage("kube-etcd-2")
 
 
@@ -320,16 +320,11 @@ WITH_INTACT_DATA = [
 WITH_DAMAGED_DATA = [
     planned("damaged-database", damaged("corrupt-db"), "its database is damaged"),
     planned("wiped", damaged("wipe"), "its data is gone"),
-    Situation(
-        "two-are-damaged",
-        two_are_damaged,
-        "refused",
-        ("the quorum is lost",),
-        also_failed=("kube-etcd-2",),
-        group=IN_TURN,
-    ),
 ]
 ON_A_NEW_CLUSTER = [
+    Situation(
+        "two-are-damaged", two_are_damaged, "refused", ("the quorum is lost",), also_failed=("kube-etcd-2",)
+    ),
     planned("removed-by-hand", removed_by_hand, "it was removed from the cluster", group=""),
     Situation(
         "leads-with-other-data", leads_with_other_data, says=(CURED, "has other data than the majority")
@@ -347,7 +342,7 @@ ON_A_NEW_CLUSTER = [
         "forced-a-new-cluster",
         forced_a_new_cluster,
         "refused",
-        ("removed",),
+        ("are no voting members", "restore nothing"),
         writes=False,
         also_failed=OTHERS,
     ),

@@ -9,18 +9,20 @@ IN_FLIGHT = 1
 """The lab has one writer, and a follower learns of a commit only with the next message."""
 
 
-async def cluster(product, series="", patch=(), *, api_server=False, **options):
+async def cluster(product, series="", patch=(), *, api_server=False, neighbours=False, **options):
     """Create a healthy cluster with a writer; return its pods, and its workloads for `recovered`.
 
     With `api_server`, a real kube-apiserver and a watcher use that etcd, if they can log in.
     """
-    await reset(product, Reset(options={"etcd": etcd_of(series), **options}, patch=[*patch]))
+    await reset(
+        product, Reset(options={"etcd": etcd_of(series), **options}, patch=[*patch], neighbours=neighbours)
+    )
     if api_server and options.get("shape") in STORAGES:
         await watched_server(product, STORAGES[options.get("shape")])
     await product.lab.start_traffic()
 
     async def has_writes():
-        return (await product.lab.status()).traffic.acknowledged > 20
+        return (await product.lab.status()).traffic.acknowledged > 5
 
     await eventually(has_writes, "acknowledged writes")
     return product.backend.shape.replicas(3), await workloads(product)

@@ -91,7 +91,7 @@ async def temporal_on_node(product):
 @pytest.mark.parametrize(("way", "shape"), [("Helm", "kamaji"), ("Kustomize", "kcp")])
 async def test_installed_workers_replace_a_member(product, image, tmp_path, way, shape):
     """Kamaji needs a client Pod, a patched Service and a temporary PDB; kcp's PDB has to be found by its selector."""
-    await reset(product, Reset(options={"shape": shape}, images=[image]))
+    await reset(product, Reset(options={"shape": shape}, images=[image], neighbours=True))
     await product.worker.kill()  # only the installed workers may act
     shell, name = AdminShell(tmp_path, product.lab.kubeconfig), product.backend.shape.stateful_set
 

@@ -33,7 +33,7 @@ def on(series, shape, *patch):
 
 
 async def test_survivor_gives_a_snapshot_to_a_worker_with_only_the_documented_permissions(product):
-    pods, before = await cluster(product)
+    pods, before = await cluster(product, neighbours=True)
     old = (await status_of(product, pods[2]))["header"]
     account = Identity(product.lab, product.directory, product.kube)
     await account.grant(whole_node=False)

@@ -25,7 +25,7 @@ def partition(ordinal):
 
 
 def cluster(policy, *patch):
-    return Reset(options={"pod_management": policy}, patch=list(patch))
+    return Reset(options={"pod_management": policy}, patch=list(patch), neighbours=True)
 
 
 def damage_shows_at(ordinal, policy, *patch):

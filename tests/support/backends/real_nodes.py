@@ -6,7 +6,6 @@ A member is named by its pod. Every helper returns when its change has taken eff
 
 import asyncio
 import json
-import os
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -24,7 +23,8 @@ from lab.options import LabOptions
 from lab.real_nodes.models import Reset
 from tests.support.backends.lab import LabBackend, as_asked, lab_backend
 from tests.support.lab.kubectl import Kubectl, KubectlError
-from tests.support.product import run_cli, running_product
+from tests.support.product import running_product
+from tests.support.terminal import Terminal
 
 FAILED = "kube-etcd-1"
 WITHIN = 240.0
@@ -101,10 +101,11 @@ class RealNodesBackend(LabBackend):
         return fixture.facts_of(self.options)
 
     async def reset(self, wanted):
-        """Replace the user cluster with a new and healthy one."""
+        """Replace the user cluster with a new and healthy one. It has neighbours only if `wanted` asks for them."""
         is_fresh, self._is_fresh, self.kept_for = self._is_fresh, False, ""
         if not is_fresh or wanted != Reset():
-            await self.lab.reset(wanted)
+            has_neighbours = "neighbours" in wanted.model_fields_set and wanted.neighbours
+            await self.lab.reset(wanted.model_copy(update={"neighbours": has_neighbours}))
         self.options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
 
     # Kubernetes
@@ -282,13 +283,9 @@ async def continuing(product, group, wanted=None):
 
 async def cli(product, *words):
     """Run `replace-etcd` with access to Temporal only; return its exit code, and stdout followed by stderr."""
-    environment = {
-        "TEMPORAL_ADDRESS": product.temporal.address,
-        "TEMPORAL_CONFIG_FILE": os.devnull,
-        "COLUMNS": "1000",
-    }
-    code, output, errors = await run_cli(words, environment)
-    return code, output + errors
+    process = await Terminal(product.temporal.address, "replace-etcd").begin(*words, COLUMNS="1000")
+    output, errors = await asyncio.wait_for(process.communicate(), WITHIN)
+    return process.returncode, (output + errors).decode()
 
 
 @asynccontextmanager
