@@ -1,13 +1,10 @@
 """A person with an empty home, and a model of an admin cluster whose requests a test can hold."""
 
-from urllib.parse import unquote_plus
-
 import pytest
 
 from tests.support.backends.model import model_backend
 from tests.support.faults.nodes import ModelCluster
-from tests.support.faults.proxy import Held, Rule
-from tests.support.local_mode import person
+from tests.support.local_mode import hold, person
 
 
 class Etcd:
@@ -18,16 +15,7 @@ class Etcd:
         self._rules = backend.proxy.rules[self.namespace] = []
 
     def hold(self, words):
-        """Hold the next request that changes something and has these words in its path or its command."""
-
-        def matches(call):
-            return words in unquote_plus(call.path).replace(
-                "&command=", " "
-            ) and "dryRun" not in call.path + str(call.body)
-
-        held = Held()
-        self._rules.append(Rule(matches, held))
-        return held
+        return hold(self._rules, words)
 
     async def is_replaced(self):
         now = await self._is_restored()

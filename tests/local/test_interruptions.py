@@ -1,17 +1,23 @@
 """A local run is suspended when its command ends, and only a command that is meant to continues it."""
 
+import os
 import signal
 import sys
 import time
 
 import pytest
 
+from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
-from tests.support.local_mode import person
+from replace_etcd.cluster import CONFIG_MAP
+from tests.support.backends.lab import proxied_lab_backend
+from tests.support.ledger import LEDGER
+from tests.support.local_mode import hold, person
+from tests.support.product import FAILED, NAMESPACE, SETTINGS, SURVIVORS, as_before, nothing_lost
 from tests.support.waiting import until
 from tests.support.way_out import carries_out
 
-pytestmark = pytest.mark.tier("all")
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 BEFORE, AFTER = "kube-etcd-1/eviction", "member add"
 LIMIT = 45
@@ -38,28 +44,51 @@ async def killed(ann, etcd, at):
     held.lose()
 
 
-async def test_after_a_kill_only_start_continues_the_run(ann, etcd):
-    await killed(ann, etcd, AFTER)
-    suspended = await etcd.cluster.read_cluster_state()
-    status = await ann.runs("status", "-n", etcd.namespace)
-    assert "is removed, which cannot be rolled back" in status.text
-    assert f"continue it with:\n  kubectl replace-etcd start -n {etcd.namespace}\n" in status.text
-    await ann.runs("plan", "-n", etcd.namespace, code=None)
-    other = await ann.runs("start", "-n", etcd.namespace, "--new-volume", code=Exit.REFUSED)
-    assert "other options: new_volume" in other.text
-    assert (await etcd.cluster.read_cluster_state()).members == suspended.members
+@pytest.mark.tier("ci")
+async def test_after_a_kill_past_the_removal_only_start_continues_and_no_write_is_lost(tmp_path):
+    """On a lab: real etcd with a writer, and the real control plane where it is installed."""
+    async with (
+        proxied_lab_backend(LabOptions(), tmp_path) as backend,
+        person(tmp_path, backend.worker_kubeconfig) as ann,
+    ):
+        lab = backend.lab
+        (old,) = [member.id for member in await lab.members() if member.name == FAILED]
+        await lab.start_traffic()
+        await lab.destroy(FAILED, "corrupt-wal")
+        addition = hold(backend.proxy.rules.setdefault(NAMESPACE, []), AFTER)
+        start = await ann.begins("start", "-n", NAMESPACE, "--yes")
+        await start.reaches(addition.arrived)
+        await ann.kills(start)
+        addition.lose()
 
-    again = await ann.runs("start", "-n", etcd.namespace)
-    assert f"continuing replace-etcd.{etcd.namespace}" in again.text
-    await etcd.is_replaced()
+        status = await ann.runs("status", "-n", NAMESPACE)
+        assert "is removed, which cannot be rolled back" in status.text
+        assert f"continue it with:\n  kubectl replace-etcd start -n {NAMESPACE}\n" in status.text
+        await ann.runs("plan", "-n", NAMESPACE, code=None)
+        other = await ann.runs("start", "-n", NAMESPACE, "--new-volume", code=Exit.REFUSED)
+        assert "other options: new_volume" in other.text
+        assert sorted(member.name for member in await lab.members()) == [*SURVIVORS]
+
+        again = await ann.runs("start", "-n", NAMESPACE)
+        assert f"continuing replace-etcd.{NAMESPACE}" in again.text
+        assert await backend.cluster.get(CONFIG_MAP, SETTINGS.record, NAMESPACE) is None
+        await lab.stop_traffic()
+        report = await lab.report()
+    nothing_lost(report)
+    as_before(report)
+    assert report.judgement.unread_members == []
+    assert [(member.healthy, member.learner) for member in report.members] == [(True, False)] * 3
+    assert old not in {member.id for member in report.members}
 
 
+@pytest.mark.tier("all")
 async def test_abort_rolls_a_suspended_run_back(ann, etcd):
     await killed(ann, etcd, BEFORE)
     await ann.runs("abort", "-n", etcd.namespace, code=Exit.CANCELLED)
     await etcd.is_untouched()
 
 
+@pytest.mark.tier("all")
 async def test_ctrl_c_offers_a_rollback_before_the_removal(ann, etcd):
     start, held = await begun(ann, etcd, BEFORE, terminal=True)
     start.types("\x03")
@@ -70,6 +99,7 @@ async def test_ctrl_c_offers_a_rollback_before_the_removal(ann, etcd):
     await etcd.is_untouched()
 
 
+@pytest.mark.tier("all")
 async def test_ctrl_c_offers_no_rollback_after_the_removal(ann, etcd):
     start, held = await begun(ann, etcd, AFTER, terminal=True)
     start.types("\x03")
@@ -83,10 +113,12 @@ async def test_ctrl_c_offers_no_rollback_after_the_removal(ann, etcd):
     await etcd.is_replaced()
 
 
+@pytest.mark.tier("all")
 @carries_out("preflight.members.resume._ask_holder")
 async def test_a_second_person_is_told_who_holds_the_record(ann, etcd, backend, tmp_path):
     await killed(ann, etcd, AFTER)
     async with person(tmp_path, backend.worker_kubeconfig, "bob") as bob:
+        bob.environment |= {name: os.environ[name] for name in ("PYTHONPATH", LEDGER)}  # for `carries_out`
         start = await bob.runs("start", "-n", etcd.namespace, "--yes", code=Exit.REFUSED)
         assert "ann@" in start.text
         take_over = ["take-over", etcd.namespace, "--reason", "WHY"]
@@ -96,6 +128,7 @@ async def test_a_second_person_is_told_who_holds_the_record(ann, etcd, backend, 
     await etcd.is_replaced()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("at", "step"), [(BEFORE, "evict_failed_pod"), (AFTER, "add_member")])
 async def test_a_run_continues_after_the_time_limit_of_its_step(ann, etcd, at, step):
     """As after a night with a closed laptop. The first command gives the step a limit that a test can await."""

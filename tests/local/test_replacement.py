@@ -8,6 +8,8 @@ import pytest
 
 from replace_etcd.cli.exits import Exit
 
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
+
 APPROVAL = "Carry out this plan? [y/N]"
 
 

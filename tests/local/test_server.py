@@ -60,7 +60,7 @@ async def as_another_user(address, *words):
         )
     finally:
         os.close(program)
-    said = (await process.communicate())[0].decode()
+    said = (await asyncio.wait_for(process.communicate(), 120))[0].decode()
     return process.returncode, said
 
 
@@ -105,6 +105,7 @@ async def test_another_user_can_start_a_workflow_only_without_the_network_namesp
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(600)
 async def test_without_a_network_namespace_the_person_must_be_the_only_user(ann):
     ann.program = [*WITHOUT_NAMESPACES, beside_python("kubectl-replace_etcd")]
     refused = await ann.runs("list", "-A", code=Exit.REFUSED)
@@ -117,6 +118,7 @@ async def test_without_a_network_namespace_the_person_must_be_the_only_user(ann)
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
 async def test_without_the_program_and_a_network_one_sentence_says_what_to_install(ann):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -9,13 +9,27 @@ import re
 import signal
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from urllib.parse import unquote_plus
 
 from lab.binaries import temporal_program
 from tests.support.binaries import beside_python
+from tests.support.faults.proxy import Held, Rule
 from tests.support.waiting import until
 
 WITHIN = 480.0
 ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r")
+
+
+def hold(rules, words):
+    """Add a rule that holds the next request that changes something and has these words in its path or its command."""
+
+    def matches(call):
+        asked = unquote_plus(call.path).replace("&command=", " ")
+        return words in asked and "dryRun" not in call.path + str(call.body)
+
+    held = Held()
+    rules.append(Rule(matches, held))
+    return held
 
 
 class Command:
