@@ -41,7 +41,8 @@ def _discovery_row(etcd: HostedEtcd) -> tuple[str, ...]:
     yes = f"yes, if {etcd.provided_that}" if etcd.provided_that else "yes"
     can = f"no: {without_commands(etcd.why_not)}" if etcd.why_not else yes
     known = etcd.recognised_as or "unknown"
-    return etcd.namespace, etcd.name, str(etcd.replicas), known, JOIN_METHODS[etcd.join_method], can
+    joins = JOIN_METHODS.get(etcd.join_method, etcd.join_method.value)
+    return etcd.namespace, etcd.name, str(etcd.replicas), known, joins, can
 
 
 def print_survey(found: Survey, *, wide: bool) -> None:
