@@ -1,5 +1,6 @@
 """Members have left, and the others have a quorum: `recover` adds them again, on real etcd and under a writer."""
 
+import asyncio
 import shlex
 
 import pytest
@@ -11,47 +12,40 @@ from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
-from tests.support.backends.lab import as_asked, lab_backend
+from tests.support.backends.lab import lab_backend
 from tests.support.members_left import all_vote, ask, leave, listed, undisturbed
-from tests.support.product import NAMESPACE, product_in_lab, running_product, until
-from tests.support.recovery import approve, next_question, recover, start_recovery
+from tests.support.product import NAMESPACE, WITHIN, product_in_lab, running_product, until
+from tests.support.recovery import approve, next_question, recover, start_recovery, write
 from tests.support.repetition import repeating_worker
 from tests.support.way_out import carries_out, check_of
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 PODS = [f"kube-etcd-{ordinal}" for ordinal in range(5)]
 
 
 def lab(tmp_path, series="", **options):
     etcd = [folder for folder in etcd_assets() if folder.name.startswith(series)][-1:]
-    return product_in_lab(LabOptions(etcd=next(iter(etcd), None), **options), tmp_path)
-
-
-async def two_leave(product):
-    await product.lab.start_traffic()
-    await leave(product, PODS[0], PODS[2], PODS[1])
-    return await undisturbed(product, PODS[0])
-
-
-async def approved(product):
-    handle = await start_recovery(product)
-    assert (await next_question(product, handle)).waiting_for == "approval"
-    await approve(handle, "kube-etcd")
-    return handle
+    return product_in_lab(
+        LabOptions(etcd=next(iter(etcd), None), kubernetes="simulated", **options), tmp_path
+    )
 
 
 async def abort_after(product, step):
-    handle = await approved(product)
+    handle = await start_recovery(product)
+    assert (await next_question(product, handle)).waiting_for == "approval"
+    await approve(handle, "kube-etcd")
     await product.until_step_done(handle, step)
     await handle.execute_update("abort", {"by": "ann", "reason": "why"})
     with pytest.raises(WorkflowFailureError):
-        await handle.result()
+        await asyncio.wait_for(handle.result(), WITHIN)
 
 
 @carries_out("diagnosis.members_left.add_by_recovery")
-async def test_the_command_of_the_refused_plan_adds_two_of_three(tmp_path):
+async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_run_is_terminated(tmp_path):
     async with lab(tmp_path) as product:
-        before = await two_leave(product)
+        await product.lab.start_traffic()
+        await leave(product, PODS[0], PODS[2], PODS[1])
+        before = await undisturbed(product, PODS[0])
         plan = (await product.result(await product.start(dry_run=True))).plan
         (command,) = check_of(plan, "members that have left").commands
         assert plan.diagnosis.way_out.commands == [command]
@@ -60,7 +54,12 @@ async def test_the_command_of_the_refused_plan_adds_two_of_three(tmp_path):
         handle = product.client.get_workflow_handle(
             f"recover-etcd.{NAMESPACE}", result_type=ReplacementResult
         )
-        await all_vote(product, await product.result(handle))
+        await product.until_step_done(handle, "promote_learner")
+        await handle.terminate()
+        await product.replace_worker()
+        result = await recover(product, "kube-etcd")
+        await all_vote(product, result)
+        assert result.plan.recovery.addition.departed == [PODS[2]]
         assert await undisturbed(product, PODS[0]) == before
 
         assert "nothing is to be recovered" in (await recover(product, "kube-etcd")).reason
@@ -82,32 +81,16 @@ async def test_four_of_five_and_a_learner_of_an_earlier_try(tmp_path):
         assert await undisturbed(product, PODS[3]) == before
 
 
-async def test_an_abort_and_a_terminated_run_leave_nothing_and_the_next_run_goes_on(tmp_path):
-    async with lab(tmp_path) as product:
-        before = await two_leave(product)
-        await abort_after(product, "add_learner")
-        assert len(await listed(product, PODS[0])) == 1
-        assert await undisturbed(product, PODS[0]) == before
-
-        handle = await approved(product)
-        await product.until_step_done(handle, "promote_learner")
-        await handle.terminate()
-        await product.replace_worker()
-        result = await recover(product, "kube-etcd")
-        await all_vote(product, result)
-        assert result.plan.recovery.addition.departed == [PODS[2]]
-        assert await undisturbed(product, PODS[0]) == before
-
-
 async def test_every_change_and_every_step_can_be_repeated(tmp_path):
     async with (
-        running_product(lab_backend(as_asked(LabOptions())), tmp_path) as product,
+        running_product(lab_backend(LabOptions(kubernetes="simulated")), tmp_path) as product,
         repeating_worker(product) as lost,
     ):
         await product.lab.start_traffic()
         await leave(product, PODS[0], PODS[1])
         before = await undisturbed(product, PODS[0], PODS[2])
         await abort_after(product, "add_learner")
+        assert len(await listed(product, PODS[0])) == 2
         result = await recover(product, "kube-etcd")
         await all_vote(product, result)
         assert await undisturbed(product, PODS[0], PODS[2]) == before
@@ -119,7 +102,7 @@ async def test_every_change_and_every_step_can_be_repeated(tmp_path):
 async def test_a_wiped_member_that_is_a_cluster_of_its_own_is_not_taken_for_the_members_left(tmp_path):
     async with lab(tmp_path, pod_management="Parallel", shapes=("on-delete",)) as product:
         for _ in range(30):
-            await product.etcdctl(PODS[1], "put", "key", "old")
+            await write(product, PODS[1], "old")
         for pod in PODS[1:3]:
             await product.lab.destroy(pod, "hang")
         await start_alone(product, PODS[0])
@@ -128,8 +111,12 @@ async def test_a_wiped_member_that_is_a_cluster_of_its_own_is_not_taken_for_the_
         assert (plan.recovery.addition, plan.recovery.source.name in PODS[1:3]) == (None, True), plan.checks
 
         await product.lab.start_traffic()
-        while (await revision_of(product, PODS[0])) <= plan.recovery.source.revision + 5:
+
+        async def is_ahead():
             await product.etcdctl(PODS[0], "put", "key", "new")
+            return await revision_of(product, PODS[0]) > plan.recovery.source.revision + 5
+
+        await until(is_ahead)
         refused = await recover(product, "kube-etcd")
         assert (refused.outcome, "belongs to another cluster" in refused.reason) == ("refused", True), (
             refused.reason

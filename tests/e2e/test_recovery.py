@@ -1,18 +1,24 @@
-"""A recovery on real etcd, in which the answer to every change is lost once, and every step is repeated."""
+"""A recovery on real etcd, in which the answer to every change is lost once, and every step is repeated.
+
+The release is 3.5.1, which cannot raise the revision; the other recoveries run on newer releases.
+"""
 
 import pytest
 
+from lab.binaries import distributed_etcd_folder
 from lab.options import LabOptions
-from tests.support.backends.lab import as_asked, lab_backend
+from tests.support.backends.lab import lab_backend
 from tests.support.product import NAMESPACE, running_product
 from tests.support.recovery import recover, workloads
 from tests.support.repetition import repeating_worker
+from tests.support.way_out import check_of
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces")]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 
 
 async def test_every_change_and_every_step_can_be_repeated(tmp_path):
-    async with running_product(lab_backend(as_asked(LabOptions())), tmp_path) as product:
+    options = LabOptions(etcd=distributed_etcd_folder(), kubernetes="simulated")
+    async with running_product(lab_backend(options), tmp_path) as product:
         before = await workloads(product)
         await product.lab.start_traffic()
         assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
@@ -25,5 +31,6 @@ async def test_every_change_and_every_step_can_be_repeated(tmp_path):
         assert [member.healthy for member in report.members] == [True] * 3
         assert (report.judgement.lost_writes <= 1, report.judgement.unread_members) == (True, [])
         assert await workloads(product, NAMESPACE) == before
+    assert "cannot raise the revision" in check_of(result.plan, "revision").evidence
     assert min(step.attempts for step in result.steps) > 1
     assert {"stop_clients", "stop_members", "switch_data", "start_members"} <= {key[0] for key in lost}

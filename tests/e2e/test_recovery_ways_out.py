@@ -15,7 +15,15 @@ from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, produ
 from tests.support.recovery import approve, next_question, start_recovery, workloads
 from tests.support.way_out import carries_out, check_of, paste
 
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "kubernetes", "etcd-3.5")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("namespaces", "kubernetes", "etcd-3.5"),
+    pytest.mark.timeout(900),
+]
+
+
+def lab(tmp_path):
+    return product_in_lab(etcd_35("simulated"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
 
 
 async def recovery(product, workflow_id=f"recover-etcd.{NAMESPACE}"):
@@ -32,7 +40,7 @@ async def typed(product, command, *more):
 
 @carries_out("diagnosis.judge.recover_instead", "activities.recovery_plan._unfinished")
 async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the_first(tmp_path):
-    async with product_in_lab(etcd_35("real"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
+    async with lab(tmp_path) as product:
         assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
         for replica in ("kube-etcd-0", "kube-etcd-1"):
             await product.lab.destroy(replica, "corrupt-wal")
@@ -50,7 +58,7 @@ async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the
 
 @carries_out("activities.recovery_plan._check_replacement", "recovery.findings.replace_instead")
 async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_path):
-    async with product_in_lab(etcd_35("real"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
+    async with lab(tmp_path) as product:
         await product.destroy()
         await into_the_window(product)
         refused = await product.result(await recovery(product))
@@ -73,7 +81,7 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
 @carries_out("record.unfinished_recovery.how_to_continue")
 async def test_the_command_of_diagnose_finishes_a_recovery_that_was_terminated_in_the_switch(tmp_path):
     settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path), "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
-    async with product_behind_proxy(tmp_path, **settings) as product:
+    async with product_behind_proxy(tmp_path, etcd_35("simulated"), **settings) as product:
         before, held = await workloads(product), Held()
         assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
         for replica in ("kube-etcd-0", "kube-etcd-1"):

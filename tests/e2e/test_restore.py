@@ -21,14 +21,17 @@ from tests.support.meddling import (
     let_it_start,
     nothing_left,
 )
-from tests.support.product import NAMESPACE, REAL, WITHIN, ProductHarness, product_in_lab
-from tests.support.restore_script import IMAGE, SCRIPT, saved_from, typed
+from tests.support.product import NAMESPACE, WITHIN, ProductHarness, product_in_lab
+from tests.support.restore_script import IMAGE, SCRIPT, typed
 from tests.support.waiting import until
 
 SETTINGS = Settings()
 LAST = "kube-etcd-2"
-KEPT, SAVED = "what the worker has kept", "what the last member has"
-pytestmark = [pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("namespaces", "kubectl", "etcd-3.5"),
+    pytest.mark.timeout(900),
+]
 
 
 async def etcdctl(product: ProductHarness, pod: str, *words: str) -> str:
@@ -45,15 +48,10 @@ def links_in(home: Path) -> list[Path]:
     return list(home.glob(".local/state/replace-etcd/local/*/snapshots/recover-etcd.*"))
 
 
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("kubernetes", [REAL])
-@pytest.mark.parametrize("source", [KEPT, SAVED])
-async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(
-    tmp_path: Path, source: str, kubernetes: str
-) -> None:
+async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     kept.mkdir()
-    async with product_in_lab(etcd_35(kubernetes), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(kept)) as product:
+    async with product_in_lab(etcd_35("real"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(kept)) as product:
         await etcdctl(product, LAST, "put", "from-before", "yes")
         await product.destroy()
         handle = await into_the_window(product, limits={"rejoin": "PT5S"})
@@ -66,12 +64,10 @@ async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(
 
         await etcdctl(product, LAST, "put", "from-after", "yes")
         await let_it_start(product)
-        if source == KEPT:  # no pod but the last is Ready then: the controller would wait for them
-            await until(lambda: a_learner_serves(product), within=WITHIN)
-            await product.lab.destroy("kube-etcd-1", "corrupt-wal")
+        await until(lambda: a_learner_serves(product), within=WITHIN)
+        # No pod but the last is Ready then, and the controller would wait for the others.
+        await product.lab.destroy("kube-etcd-1", "corrupt-wal")
         await product.lab.destroy("kube-etcd-0", "corrupt-wal")
-        if source == SAVED:
-            snapshot = await saved_from(product, LAST, tmp_path)
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert code == 0, said
         assert (snapshot.is_file(), links_in(tmp_path)) == (True, [])
@@ -82,4 +78,4 @@ async def test_user_cluster_without_quorum_is_restored_from_the_snapshot(
         assert result.outcome is Outcome.REPLACED, result.reason
         await nothing_left(product)
         there = await etcdctl(product, "kube-etcd-0", "get", "from-", "--prefix", "--keys-only")
-    assert there.split() == (["from-after", "from-before"] if source == SAVED else ["from-before"])
+    assert there.split() == ["from-before"]

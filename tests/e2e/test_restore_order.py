@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from lab.binaries import control_plane_folder, distributed_etcd_folder, etcd_assets
+from lab.binaries import control_plane_folder, etcd_assets
 from lab.client import LabClient
 from lab.fixture.names import SECRET
 from lab.options import LabOptions
@@ -37,7 +37,11 @@ FLAGS = (
 START = f"echo secret,ann,1 >/tmp/tokens; exec kube-apiserver {' '.join(FLAGS)}"
 API = ("kubectl", "--server=https://127.0.0.1:6443", "--insecure-skip-tls-verify", "--token=secret")
 CLIENTS = {"kube-apiserver": 1, "gke-master-etcd-maintenance": 1}
-pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "kubernetes", "kubectl", "etcd-3.5")]
+pytestmark = [
+    pytest.mark.tier("all"),
+    pytest.mark.needs("namespaces", "kubernetes", "kubectl", "etcd-3.5"),
+    pytest.mark.timeout(900),
+]
 
 
 def newest_etcd() -> Path:
@@ -99,11 +103,9 @@ def scaled(audit_log: Path) -> list[tuple[str, int]]:
     ]
 
 
-@pytest.mark.parametrize("etcd", ["newest", pytest.param("3.5.1", marks=pytest.mark.tier("all"))])
-async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path, etcd: str) -> None:
-    folder = newest_etcd() if etcd == "newest" else distributed_etcd_folder()
+async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path) -> None:
     options = LabOptions(
-        etcd=tools(tmp_path / "tools", folder), kubernetes="real", audit_log=tmp_path / "audit.log"
+        etcd=tools(tmp_path / "tools", newest_etcd()), kubernetes="real", audit_log=tmp_path / "audit.log"
     )
     async with running_lab(options) as lab:
         kubectl = Kubectl(lab.kubeconfig, NAMESPACE, tmp_path)
@@ -123,7 +125,7 @@ async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path, et
 
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)
         assert code == 0, said
-        assert ("cannot raise the revision" in said) is (etcd == "3.5.1"), said
+        assert "cannot raise the revision" not in said, said
         order = scaled(tmp_path / "audit.log")
         assert dict(order[:2]) == dict.fromkeys(CLIENTS, 0), said
         assert (order[2:4], dict(order[4:])) == ([("kube-etcd", 0), ("kube-etcd", 3)], CLIENTS), said
