@@ -111,6 +111,7 @@ class DeadNodeActivities:
         total=900,
         waits=True,
         interruptible=True,
+        only_reads=True,
     )
     async def wait_for_moved_pod(self, input: StepInput) -> StepResult:
         """Wait until the new pod has its volume and its container has started, then remove our out-of-service taint.

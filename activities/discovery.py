@@ -16,7 +16,7 @@ class DiscoveryActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=30, total=60, priority=FIRST)
+    @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def discover_etcd(self, request: DiscoveryRequest) -> DiscoveryResult:
         """List the etcd StatefulSets, and report where the worker lacks the permission to search."""
         found, not_seen = await find_etcds(self._tools, request.user_cluster)

@@ -45,7 +45,7 @@ class DoctorActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=30, total=60, priority=FIRST)
+    @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:
         """Run every check of the worker's setup. An error in a check is reported as a refusal, and the others run."""
         findings = Findings()

@@ -16,7 +16,7 @@ class SurveyActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=45, total=70, priority=FIRST)
+    @step(attempt=45, total=70, priority=FIRST, only_reads=True)
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:
         """List the etcd clusters that match the request's filters, with their health, the most endangered first."""
         found = await examine_all(self._tools, request.user_cluster)

@@ -60,7 +60,7 @@ class JanitorActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=60, total=180, priority=FIRST)
+    @step(attempt=60, total=180, priority=FIRST, only_reads=True)
     async def find_interrupted_replacements(self, search: Search) -> RecordsFound:
         """Read every record, and ask Temporal for the state of the record's run.
 

@@ -263,7 +263,14 @@ class NodeActivities:
             evicted = await drain.run()
         return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}")
 
-    @step("wait until {target.replica} has terminated", attempt=90, total=400, waits=True, interruptible=True)
+    @step(
+        "wait until {target.replica} has terminated",
+        attempt=90,
+        total=400,
+        waits=True,
+        interruptible=True,
+        only_reads=True,
+    )
     async def wait_until_failed_pod_is_gone(self, input: StepInput) -> StepResult:
         """Wait until the evicted pod has terminated, because its volume must be unused before the wipe. Read-only.
 

@@ -43,7 +43,7 @@ class PreflightActivities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
 
-    @step(attempt=90, total=600, interruptible=True)
+    @step(attempt=90, total=600, interruptible=True, only_reads=True)
     async def preflight(self, request: ReplacementRequest) -> PreflightResult:
         """Run every check, and return the plan. The plan has a target only if no check refuses.
 

@@ -67,6 +67,7 @@ class RecoveryDepartedActivities:
         total=2 * HOUR,
         interruptible=True,
         undo=("delete_recovery_pods",),
+        only_reads=True,
     )
     async def examine_departed_data(self, input: RecoveryInput) -> TargetUpdated:
         """Compare each volume with the voters' data, and check that learners can join. It writes to no volume.
@@ -122,7 +123,13 @@ class RecoveryDepartedActivities:
             await gather(*(keep_stopped(tools, attempt, target, pod) for pod in pods))
         return StepResult(note=", ".join(pods))
 
-    @step("check that no volume has newer data by now", attempt=HOUR, total=2 * HOUR, interruptible=True)
+    @step(
+        "check that no volume has newer data by now",
+        attempt=HOUR,
+        total=2 * HOUR,
+        interruptible=True,
+        only_reads=True,
+    )
     async def confirm_departed_data(self, input: RecoveryInput) -> StepResult:
         """Open again the data that has changed since the plan, or that could not be mounted beside its pod."""
         tools, target, addition = self._tools, input.target, addition_of(input.target)

@@ -174,6 +174,7 @@ class RecoveryLearnerActivities:
         total=3 * READY_SECONDS,
         waits=True,
         interruptible=True,
+        only_reads=True,
     )
     async def verify_added_members(self, input: RecoveryInput) -> Verified:
         """Wait until every pod is Ready and has a healthy voter with the same hash. It changes nothing."""

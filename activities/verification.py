@@ -35,7 +35,12 @@ class VerificationActivities:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    @step("verify: {target.voters} voters, one keyspace, nothing left behind", attempt=90, total=900)
+    @step(
+        "verify: {target.voters} voters, one keyspace, nothing left behind",
+        attempt=90,
+        total=900,
+        only_reads=True,
+    )
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
         """Verify that etcd is healthy with the new member, and that the temporary changes are undone.
 

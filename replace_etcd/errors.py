@@ -100,6 +100,10 @@ class Recovered(PreconditionFailed):
     """The failed member responds again, so there is nothing to replace."""
 
 
+class Defect(ReplacementError):
+    """A step that only reads has raised a programming error, which a retry would only repeat."""
+
+
 class LockLost(ReplacementError):
     """Another attempt or run holds the lock on the record, so this attempt must not change anything."""
 
@@ -156,7 +160,7 @@ FINAL = [
     error.type_name
     for error in (
         *(Forbidden, Invalid, PreconditionFailed, RecordGone, Recovered, LockLost, RemovalForgotten),
-        *(DrainBlocked, SnapshotRefused, RemovalDidNotStart),
+        *(DrainBlocked, SnapshotRefused, RemovalDidNotStart, Defect),
     )
 ]
 # These errors are not retried even in compensations and in steps after the member's removal.
@@ -164,7 +168,7 @@ ALWAYS_FINAL = [
     error.type_name
     for error in (
         *(LockLost, RemovalForgotten),  # another run holds the record, so this run may not act
-        *(NoProgress, NewMemberDiffers),  # an operator has to decide
+        *(NoProgress, NewMemberDiffers, Defect),  # an operator has to decide
         *(UtilityPodGone, VolumeTaken),  # the volume has to be freed again
         EarlierChangesUnknown,  # the record has to be read first
     )

@@ -8,17 +8,19 @@ quickly.
 
 import asyncio
 import functools
+import traceback
 import typing
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from pydantic import BaseModel
 
-from replace_etcd.errors import ReplacementError
+from replace_etcd.errors import Defect, ReplacementError
 from replace_etcd.models.steps import StepResult
 
 HEARTBEAT_SECONDS = 2.0
@@ -28,6 +30,7 @@ FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 """Priorities, which matter when more steps are due than a worker has slots, as with hundreds of replacements.
 
 First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
+PROGRAMMING_ERRORS = (ArithmeticError, AssertionError, AttributeError, LookupError, NameError, TypeError)
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
@@ -77,8 +80,13 @@ def step(
     gives_back: bool = False,
     priority: int = IN_TURN,
     undo: tuple[str, ...] = (),
+    only_reads: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
-    """Declare a method as an activity that heartbeats, and whose result carries its times and attempts."""
+    """Declare a method as an activity that heartbeats, and whose result carries its times and attempts.
+
+    A programming error in a step that `only_reads` is not retried. A step that changes something is retried all the
+    same, because it may have to finish its change.
+    """
     from temporalio import activity  # noqa: PLC0415
 
     def declare(function: Callable[P, Awaitable[R]]) -> Callable[P, Awaitable[R]]:
@@ -89,6 +97,10 @@ def step(
                     result = await function(*args, **kwargs)
             except ReplacementError as error:
                 raise _for_temporal(error) from None
+            except PROGRAMMING_ERRORS as error:
+                if only_reads:
+                    raise _as_defect(error) from error
+                raise
             info = activity.info()
             times = {
                 "started_at": info.scheduled_time,
@@ -112,6 +124,12 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
     """Return the options that a step was declared with."""
     options: StepOptions = getattr(declared, "step_options")  # noqa: B009
     return options
+
+
+def _as_defect(error: Exception) -> Defect:
+    frame = traceback.extract_tb(error.__traceback__)[-1]
+    place = f"{frame.name}, {Path(frame.filename).name}:{frame.lineno}"
+    return Defect(f"this is a defect of replace-etcd, please report it: {error!r} in {place}")
 
 
 def _for_temporal(error: ReplacementError) -> ReplacementError:

@@ -5,21 +5,21 @@ from temporalio.api.failure.v1 import Failure
 from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.errors import EarlierChangesUnknown, Forbidden, NotYet
+from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.step import options_of, step
 
 RUN = RunReference(workflow_id="replace-etcd.a", run_id="1")
 
 
-async def failure_of(error):
+async def failure_of(error, *, only_reads=False):
     """What Temporal records for a step that raises this error."""
 
-    @step(attempt=1)
+    @step(attempt=1, only_reads=only_reads)
     async def failing(input: RunReference) -> StepResult:
         raise error from TimeoutError()
 
-    with pytest.raises(type(error)) as raised:
+    with pytest.raises((type(error), Defect)) as raised:
         await ActivityEnvironment().run(failing, RUN)
     failure = Failure()
     await DataConverter.default.encode_failure(raised.value, failure)
@@ -47,6 +47,19 @@ async def test_an_unexpected_error_keeps_its_stack_trace():
     failure = await failure_of(KeyError("metadata"))
     assert "raise error" in failure.stack_trace
     assert failure.HasField("cause")
+
+
+@pytest.mark.parametrize(
+    "error", [KeyError("spec"), IndexError(), TypeError(), AttributeError(), AssertionError()]
+)
+async def test_a_programming_error_in_a_step_that_only_reads_is_not_retried(error):
+    failure = await failure_of(error, only_reads=True)
+    assert failure.application_failure_info.type in set(FINAL) & set(ALWAYS_FINAL)
+    assert f"defect of replace-etcd, please report it: {error!r} in failing, test_step.py:" in failure.message
+
+
+async def test_a_timeout_in_a_step_that_only_reads_is_retried():
+    assert (await failure_of(TimeoutError(), only_reads=True)).application_failure_info.type not in FINAL
 
 
 @pytest.mark.parametrize("summary", ["cancel {workflow_id}", lambda input: f"cancel {input.workflow_id}"])
