@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from replace_etcd.cluster import CLAIM, EVENT, POD, VOLUME, AdminCluster, Object
+from replace_etcd.diagnosis.doubts import RECENTLY
 from replace_etcd.diagnosis.etcd_log import TAIL_LINES
 from replace_etcd.diagnosis.evidence import Logs, MajorityView, MemberEvidence, NodeEvidence
 from replace_etcd.diagnosis.pod import BACK_OFF
@@ -51,6 +52,15 @@ async def collect_member(cluster: AdminCluster, namespace: str, member: MemberEv
         _logs(cluster, namespace, member),
     )
     return replace(member, events=events, claims=claims, logs=logs)
+
+
+async def collect_recent_log(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
+    """Add the log of a member that serves, if the log can be read: only the log shows a slow disk."""
+    seconds = int(RECENTLY.total_seconds())
+    read = partial(
+        cluster.read_log, namespace, member.name, member.container, lines=TAIL_LINES, since_seconds=seconds
+    )
+    return replace(member, logs=Logs((await _log(read)).value or ""))
 
 
 async def refresh_pod(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:

@@ -107,6 +107,11 @@ def read_log(text: str) -> LogFinding | None:
     return finding or _log_without_identity(before)
 
 
+def slow_syncs(text: str) -> list[str]:
+    """Return the warnings that the disk has taken more than a second to store the write-ahead log."""
+    return [entry.message for entry in _entries_starting_with(_parse(text), messages.SLOW_SYNCS)]
+
+
 def is_etcd_log(text: str) -> bool:
     """Whether etcd itself started, and not only an entrypoint script or the container runtime."""
     return bool(_USAGE_OR_FRAME.search(text)) or any(_PACKAGES.search(entry.source) for entry in _parse(text))

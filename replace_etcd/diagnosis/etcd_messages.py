@@ -306,6 +306,7 @@ EXITS = (
 )
 """Prefixes of messages and errors after which etcd exits, although their level is only warning or error."""
 
+SLOW_SYNCS = ("slow fdatasync", "sync duration of")
 STORAGE_WARNINGS = (
     "failed to preallocate space when creating a new WAL",
     "failed to allocate space when creating new wal file",

@@ -144,6 +144,8 @@ class Evidence:
     """The options with which `etcdctl` has reached the members, for the commands of a remedy."""
     certificates: list[CertificateFile] = field(default_factory=list)
     """The certificate files of each pod in which a certificate has expired."""
+    claims_without_replica: dict[str, str] = field(default_factory=dict)
+    """By pod, the claims of members beyond `spec.replicas`. They are looked for only if no majority has a leader."""
 
     @property
     def namespace(self) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.alarms import way_to_end_corrupt_alarm, way_to_free_space
+from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.expiry import expired_certificates
 from replace_etcd.diagnosis.majority import (
@@ -18,6 +19,7 @@ from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
+from replace_etcd.diagnosis.scaled_down import way_to_scale_back
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, Alarm, MemberStatus, alarms_in, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
@@ -48,6 +50,10 @@ CONCLUSIONS_BY_CAUSE = {
 def diagnose(evidence: Evidence) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
     found = _by_members(evidence)
+    if found.cure is Cure.RESTORE and evidence.claims_without_replica:
+        text, way_out = way_to_scale_back(evidence.stateful_set, evidence.claims_without_replica)
+        summary = f"{found.summary} {text}. That data may be newer, so a restore could lose writes."
+        return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=found.failed, way_out=way_out)
     lost = [member for member in found.failed if member.cause in WITHOUT_DATA]
     can_have_quorum = len(evidence.members) - len(lost) >= quorum(len(evidence.members))
     if can_have_quorum and (expired := expired_certificates(evidence)):
@@ -157,6 +163,10 @@ def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDia
     if not failed:
         unknown = evidence.majority.why_no_hashes
         caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else ""
+        if doubts := doubts_about(evidence):
+            named = " ".join(f"{each.pod} {each.finding}." for each in doubts)
+            summary = f"{named} Every member answers, and a replacement does not cure this.{caveat}"
+            return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=summary, doubts=doubts)
         who = "The only member is" if healthy == 1 else f"All {_number(healthy)} members are"
         return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{who} healthy.{caveat}")
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))

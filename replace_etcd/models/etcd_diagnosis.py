@@ -106,6 +106,14 @@ class MemberDiagnosis(Message):
         return f"{self.pod} {self.finding}"
 
 
+class Doubt(Message):
+    """What is known against a member that serves."""
+
+    pod: str
+    finding: str
+    """A clause that follows the pod's name."""
+
+
 class EtcdDiagnosis(Message):
     """The failed members of one etcd cluster, and the cure for the cluster."""
 
@@ -116,6 +124,13 @@ class EtcdDiagnosis(Message):
     way_out: WayOut | None = None
     """The remedy, if the cure is not a replacement."""
     problem: IfSet[Problem | None] = None
+    doubts: IfSet[list[Doubt]] = []
+    """Only if no member has failed."""
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether nothing is known against the cluster."""
+        return self.cure is Cure.NONE_NEEDED and not self.doubts
 
     def of(self, pod: str) -> MemberDiagnosis | None:
         """Return the diagnosis of a pod's member; None if that member has not failed."""

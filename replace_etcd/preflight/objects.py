@@ -1,9 +1,8 @@
 """Preflight, first part: checks the admin cluster, the user cluster, and the Kubernetes objects of its etcd."""
 
-from itertools import count
-
-from replace_etcd.cluster import CLAIM, CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
 from replace_etcd.diagnosis.judge import recover_instead
+from replace_etcd.diagnosis.scaled_down import claims_without_replica, way_to_scale_back
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
@@ -124,35 +123,13 @@ def _settle_checks_of_vendor(state: PreflightState) -> None:
 
 async def _refuse_too_few(state: PreflightState, why: str) -> None:
     """Refuse a StatefulSet with too few replicas. If it was scaled down, the remedy is to scale it up again."""
-    name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
-    claims = await _claims_without_pod(state)
-    if not claims:
-        state.findings.refuse(
-            "StatefulSet", f"{state.namespace}/{name}: {why}", recover_instead(state.stateful_set), fatal=True
-        )
-        return
-    evidence = (
-        f"{state.namespace}/{name} was scaled down to {replicas}: no pod uses the data in {', '.join(claims)}"
+    evidence, way_out = (
+        f"{state.namespace}/{state.stateful_set_name}: {why}",
+        recover_instead(state.stateful_set),
     )
-    scale = kubectl_commands.kubectl(
-        state.namespace, "scale", "statefulset", name, f"--replicas={replicas + len(claims)}"
-    )
-    way_out = WayOut(sentence="scale it back, which restarts no pod", commands=[scale])
+    if claims := await claims_without_replica(state.tools.cluster, state.stateful_set):
+        evidence, way_out = way_to_scale_back(state.stateful_set, claims)
     state.findings.refuse("StatefulSet", evidence, way_out, fatal=True)
-
-
-async def _claims_without_pod(state: PreflightState) -> list[str]:
-    """Return the claims that remain from a scale-down: those of consecutive ordinals after the last pod's."""
-    spec, kept = state.stateful_set["spec"], list[str]()
-    first = (spec.get("ordinals") or {}).get("start", 0)
-    for template in (spec.get("volumeClaimTemplates") or [])[:1]:
-        for ordinal in count(first + spec["replicas"]):
-            name = f"{template['metadata']['name']}-{state.stateful_set_name}-{ordinal}"
-            claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
-            if claim is None or "deletionTimestamp" in claim["metadata"]:
-                break
-            kept.append(name)
-    return kept
 
 
 async def _find_stateful_set(state: PreflightState) -> Object | None:

@@ -97,7 +97,7 @@ def _state(found: ExaminedEtcd) -> State:
         return State.STOPPED
     if found.evidence is None or found.diagnosis is None or found.diagnosis.cure is Cure.UNKNOWN:
         return State.UNKNOWN
-    if found.diagnosis.cure is not Cure.NONE_NEEDED:
+    if not found.diagnosis.is_healthy:
         return State.UNHEALTHY
     statuses = found.evidence.statuses.values()
     is_proved = statuses and all(each.is_healthy_voter for each in statuses) and not found.refusals
@@ -133,7 +133,7 @@ def _summary(found: ExaminedEtcd, state: State) -> str:
         return "The pods may not be read."
     if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
         return "All pods are Ready, and a member reports a leader and no alarm."
-    if state is State.HEALTHY or found.diagnosis.cure is not Cure.NONE_NEEDED:
+    if state is State.HEALTHY or not found.diagnosis.is_healthy:
         return found.diagnosis.summary
     errors = [error for each in found.evidence.statuses.values() for error in each.errors]
     said = next(map(quoted, [*errors, *found.refusals]), "no answer within the time limit")

@@ -164,7 +164,7 @@ class EtcdSurvey:
             members=members,
             replacement=replacement,
             why=why,
-            diagnosis=diagnosis if diagnosis and diagnosis.cure is not Cure.NONE_NEEDED else None,
+            diagnosis=diagnosis if diagnosis and not diagnosis.is_healthy else None,
         )
         return ExaminedEtcd(etcd, surveyed, evidence, diagnosis, refusals)
 

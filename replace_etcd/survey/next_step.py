@@ -30,6 +30,10 @@ def next_step(found: ExaminedEtcd, record: Record | None, *, has_neighbours: boo
     if record is not None:  # any other advice could disturb the replacement
         sentence = f"the replacement of {record.replica} has not finished; see where it stands"
         return WayOut(sentence=sentence, commands=[f"replace-etcd status {where}"])
+    if diagnosis and diagnosis.doubts:
+        pod = diagnosis.doubts[0].pod
+        sentence = f"replace nothing; check the disk, the node and the limits of {pod}"
+        return WayOut(sentence=sentence, commands=[kubectl(surveyed.namespace, "describe", "pod", pod)])
     if diagnosis is None or diagnosis.cure in (Cure.NONE_NEEDED, Cure.UNKNOWN):
         return WayOut(sentence=f"{_way_to_ask(found)}; then diagnose again", commands=[again])
     if surveyed.replacement is Replacement.POSSIBLE:

@@ -4,8 +4,8 @@ import asyncio
 from dataclasses import replace
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.collect import ask_majority
-from replace_etcd.diagnosis.evidence import Evidence
+from replace_etcd.diagnosis.collect import ask_majority, collect_recent_log
+from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.majority import largest_group_with_leader
 from replace_etcd.etcd.client import EtcdClient
@@ -38,7 +38,7 @@ async def check_health(tools: Toolbox, stateful_set: Object, findings: Findings)
         return
     warn_of_etcd_version(evidence.statuses.values(), findings)
     diagnosis = diagnose(evidence)
-    if diagnosis.cure is Cure.NONE_NEEDED:
+    if diagnosis.is_healthy:
         findings.ok(NAME, diagnosis.summary)
         return
     refusals = [
@@ -62,7 +62,20 @@ async def examine_once(tools: Toolbox, stateful_set: Object, seconds: float | No
         voters = [pod for pod, status in following.items() if not status.learner]
         if not voters or len(following) < quorum(len(evidence.members)):
             return evidence
-        return replace(evidence, majority=await ask_majority(EtcdClient(tools), state, voters))
+        majority, members = await gather(
+            ask_majority(EtcdClient(tools), state, voters), _with_logs(state, evidence)
+        )
+        return replace(evidence, majority=majority, members=members)
+
+
+async def _with_logs(state: PreflightState, evidence: Evidence) -> list[MemberEvidence]:
+    if len(largest_group_with_leader(evidence.statuses)) < len(evidence.members):
+        return evidence.members
+    return list(
+        await gather(
+            *(collect_recent_log(state.tools.cluster, state.namespace, each) for each in evidence.members)
+        )
+    )
 
 
 async def _after_election(state: PreflightState) -> Evidence:

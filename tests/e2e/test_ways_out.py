@@ -230,7 +230,7 @@ OTHERS = [
         "no other manager",
         controller_applies_the_strategy,
     ),
-    Row("preflight.objects._refuse_too_few", "StatefulSet", scaled_to_two),
+    Row("diagnosis.scaled_down.way_to_scale_back", "StatefulSet", scaled_to_two),
     Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume._give_back", "no other replacement", record_is_taken_by_hand),

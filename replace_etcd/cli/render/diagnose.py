@@ -88,7 +88,8 @@ def _in_short(etcd: DiagnosedEtcd) -> str:
     if etcd.diagnosis is None:
         return IN_WORDS[etcd.state]
     failed = ", ".join(f"{each.pod}: {each.cause}" for each in etcd.diagnosis.failed)
-    return (etcd.diagnosis.problem or failed or etcd.diagnosis.cure).replace("_", " ")
+    doubts = ", ".join(f"{each.pod}: serves, but is not healthy" for each in etcd.diagnosis.doubts)
+    return (etcd.diagnosis.problem or failed or doubts or etcd.diagnosis.cure).replace("_", " ")
 
 
 def _table(rows: Sequence[Sequence[str]]) -> list[str]:

@@ -63,7 +63,8 @@ def refuse_if_majority_is_kept_apart(state: PreflightState) -> bool:
     diagnosis = state.diagnosis
     if len(state.statuses) >= quorum(state.voters) or not (diagnosis and diagnosis.way_out):
         return False
-    if diagnosis.problem not in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+    is_scaled_down = state.evidence is not None and state.evidence.claims_without_replica
+    if diagnosis.problem not in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED) and not is_scaled_down:
         return False
     state.findings.refuse(NAME, diagnosis.summary, diagnosis.way_out, fatal=True)
     return True

@@ -7,6 +7,7 @@ members are queried again until the diagnosis is conclusive, or until the caller
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -22,6 +23,7 @@ from replace_etcd.diagnosis.collect import (
 from replace_etcd.diagnosis.evidence import Evidence, MajorityView, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.majority import largest_group_with_leader
+from replace_etcd.diagnosis.scaled_down import claims_without_replica, of_members
 from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
@@ -190,6 +192,12 @@ async def _collect(state: PreflightState, health: ClusterHealth, locked: list[st
         answer = await answer_of(partial(Survivors(state.tools).members_by, state, voters[0]))
         raise_if_not_sent([answer])
         listed = answer.value
+    claims = dict[str, str]()
+    if len(following) < quorum(len(members)):
+        with suppress(Forbidden):  # the permissions check reports this
+            claims = of_members(
+                await claims_without_replica(cluster, state.stateful_set), state.etcd_container
+            )
     return Evidence(
         state.stateful_set,
         list(members),
@@ -197,6 +205,7 @@ async def _collect(state: PreflightState, health: ClusterHealth, locked: list[st
         MajorityView(listed),
         state.etcd_container,
         state.etcdctl,
+        claims_without_replica=claims,
     )
 
 
