@@ -8,13 +8,20 @@ from replace_etcd.cluster import POD
 from replace_etcd.errors import NoProgress, PreconditionFailed, SnapshotDamaged, SnapshotRefused
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, RecoveryTarget
-from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, TargetUpdated
+from replace_etcd.models.recovery_steps import (
+    PodsInput,
+    RecoveryInput,
+    SwitchedVolumes,
+    SwitchInput,
+    TargetUpdated,
+)
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery import for_recovery, in_place
-from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.pod import SHELL, recovery_pod_name
 from replace_etcd.recovery.pods import mount
 from replace_etcd.recovery.retries import with_few_attempts
@@ -72,8 +79,18 @@ class RecoveryDataActivities:
             target=target.with_members([each.member for each in volumes]), note=f"token {target.token}"
         )
 
+    @step("look for volumes that are switched already", attempt=300, total=600)
+    async def find_switched_volumes(self, input: PodsInput) -> SwitchedVolumes:
+        """If there is none, set the record back to before the switch, so that every later run may roll back, too."""
+        async with fenced(self._tools, input) as attempt:
+            volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
+            pods = [each.member.pod for each in volumes if await each.has_begun_to_switch()]
+            if not pods:
+                await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
+        return SwitchedVolumes(pods=pods, note=", ".join(pods) or "there is none")
+
     @step("switch the data on every volume", attempt=300, total=600)
-    async def switch_data(self, input: PodsInput) -> LeftInPlace:
+    async def switch_data(self, input: SwitchInput) -> LeftInPlace:
         """Move the present data aside, and the restored data (for `undo`, the old data) into its place.
 
         Idempotent: marker files on each volume show how far the exchange has come.
@@ -83,6 +100,7 @@ class RecoveryDataActivities:
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             await self._must_be_stopped(target)
+            await gather(*(_must_be_as_checked(each, input.fingerprints) for each in volumes))
             await attempt.check_before_change()
             try:
                 await gather(*(volume.exchange(aside, following) for volume in volumes))
@@ -123,9 +141,17 @@ class RecoveryDataActivities:
 
     @step("delete the data that recoveries have kept", attempt=600, total=900)
     async def delete_kept_data(self, input: PodsInput) -> StepResult:
-        """Delete the directory of the recoveries on each volume. Idempotent: a missing directory counts as deleted."""
+        """Delete the directory of the recoveries on each volume. Idempotent: a missing directory counts as deleted.
+
+        The approval may be hours old, and the old data is needed again if a member has failed meanwhile.
+        """
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
+            serving = with_quorum(await ask_running_members(self._tools, input.target))
+            if others := [pod for pod in input.pods if pod not in serving]:
+                raise PreconditionFailed(
+                    f"the old data is still needed, because {', '.join(others)} is not healthy"
+                )
             await attempt.check_before_change()
             await gather(*(volume.delete_kept_data() for volume in volumes))
         return StepResult()
@@ -176,6 +202,15 @@ class RecoveryDataActivities:
             )
             await asyncio.to_thread(file.keep, snapshot.model_dump_json(indent=1))
         return snapshot
+
+
+async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]) -> None:
+    """A member may have run, and accepted writes, between the check and the switch. A new `emptyDir` has no log."""
+    pod = volume.member.pod
+    if pod not in fingerprints or await volume.has_begun_to_switch():
+        return
+    if await volume.fingerprint() not in (fingerprints[pod], ""):
+        raise NoProgress(f"etcd has run in {pod} since its data was checked: pause whatever has started it")
 
 
 async def _restore(attempt: Attempt, volume: MemberVolume, path: Path) -> None:

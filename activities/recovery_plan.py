@@ -5,15 +5,14 @@ from datetime import UTC, datetime
 
 from temporalio import activity
 
-from replace_etcd.cluster import CLAIM, CONFIG_MAP, Object
+from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.scaled_down import claims_without_replica, way_to_scale_back
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.ordinals import first_ordinal
-from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Problem
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -35,6 +34,7 @@ from replace_etcd.step import step
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
+UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
 TRIES, ELECTION_SECONDS = 3, 2.0
 LASTING = (Cause.IMAGE, Cause.CONFIGURATION)
 """The causes for which a member would not start on restored data either."""
@@ -47,7 +47,7 @@ class RecoveryPlanActivities:
         self._replacement_record = tools.settings.record
         self._tools = for_recovery(tools)
 
-    @step(attempt=120, total=300, interruptible=True)
+    @step(attempt=120, total=300, interruptible=True, only_reads=True)
     async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
         findings = Findings()
@@ -82,7 +82,10 @@ class RecoveryPlanActivities:
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
         addition = await plan_addition(state, evidence, request) if may_add else None
         await self._check_settings(findings, restores=request.action is Action.RESTORE and not addition)
-        _check_diagnosis(findings, request, diagnosis, size)
+        if evidence.claims_without_replica and not addition:
+            findings.refuse(NEEDED, *way_to_scale_back(state.stateful_set, evidence.claims_without_replica))
+        else:
+            _check_diagnosis(findings, request, diagnosis, size)
         target = (
             None
             if findings.refused
@@ -100,14 +103,7 @@ class RecoveryPlanActivities:
 
     async def _size_of(self, stateful_set: Object) -> int:
         """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
-        metadata, size = stateful_set["metadata"], size_of(stateful_set)
-        if size:
-            return size
-        while names := claim_names(stateful_set, f"{metadata['name']}-{first_ordinal(stateful_set) + size}"):
-            if await self._tools.cluster.get(CLAIM, names[0], metadata["namespace"]) is None:
-                break
-            size += 1
-        return size
+        return size_of(stateful_set) or len(await claims_without_replica(self._tools.cluster, stateful_set))
 
     async def _record(self, name: str, namespace: str) -> Record | None:
         found = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
@@ -141,6 +137,15 @@ class RecoveryPlanActivities:
                 evidence,
                 WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"]),
             )
+        elif _undoes_a_finished_switch(record, request):
+            findings.warn(
+                name, f"{evidence}, and has ended after its switch; this run returns to the old data"
+            )
+            findings.warn("lost writes", UNDO_LOSES)
+            runs = [*record.previous_run_ids, record.first_run_id]
+            resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
+            undo = record.recovery.without_lost_nodes().model_copy(update={"action": Action.UNDO})
+            return _plan(recovery=undo, resume=resume)
         elif record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
             option = (
                 "--undo"
@@ -197,6 +202,13 @@ async def _evidence_of(state: PreflightState) -> Evidence:
     return evidence
 
 
+def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
+    """Whether `--undo` follows a restore that has switched every volume, and has then failed or was interrupted."""
+    is_switched = record.furthest in IRREVERSIBLE and record.furthest is not Phase.SWITCHING
+    is_restore = record.recovery is not None and record.recovery.action is Action.RESTORE
+    return request.action is Action.UNDO and is_restore and is_switched
+
+
 def _plan(**fields: object) -> Plan:
     return Plan.model_validate({"checks": [], "actions": [], "made_at": datetime.now(UTC), **fields})
 
@@ -210,9 +222,7 @@ def _check_diagnosis(
             "health", is_healthy, diagnosis.summary, "keep the old data until every member is healthy"
         )
     elif request.action is Action.UNDO:
-        findings.warn(
-            "lost writes", "everything written since the recovery is set aside, and the quorum is lost again"
-        )
+        findings.warn("lost writes", UNDO_LOSES)
     elif diagnosis.cure is Cure.UNKNOWN:
         findings.refuse(
             NEEDED, "it is not certain that the quorum is lost", "fix what keeps the members from being asked"

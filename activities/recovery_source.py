@@ -6,11 +6,17 @@ from contextlib import AsyncExitStack
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
-from replace_etcd.models.recovery_steps import ExaminationInput, PodsInput, RecoveryInput, TargetUpdated
+from replace_etcd.models.recovery_steps import (
+    ExaminationInput,
+    PodsInput,
+    RecoveryInput,
+    SourceConfirmed,
+    TargetUpdated,
+)
 from replace_etcd.models.steps import StepResult
 from replace_etcd.preflight.state import Findings
 from replace_etcd.record.fence import fenced
-from replace_etcd.recovery import choice, for_recovery
+from replace_etcd.recovery import choice, for_recovery, identity
 from replace_etcd.recovery.answers import ask_running_members, with_quorum
 from replace_etcd.recovery.findings import check_need
 from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
@@ -36,6 +42,7 @@ class RecoverySourceActivities:
         total=2 * HOUR,
         interruptible=True,
         undo=("delete_recovery_pods",),
+        only_reads=True,
     )
     async def examine_data(self, input: ExaminationInput) -> TargetUpdated:
         """Open every candidate, choose the source, and leave its snapshot in its recovery Pod.
@@ -78,6 +85,7 @@ class RecoverySourceActivities:
         total=600,
         interruptible=True,
         undo=("delete_recovery_pods",),
+        only_reads=True,
     )
     async def find_kept_data(self, input: PodsInput) -> TargetUpdated:
         """List the kept data on each volume. For `undo`, the target gets the token of the last recovery."""
@@ -106,28 +114,47 @@ class RecoverySourceActivities:
             note=size,
         )
 
-    @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True)
+    @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:
-        """Raise `PreconditionFailed` if members have a quorum by now, other than the wiped members of the plan."""
+        """Raise `PreconditionFailed` if members have a quorum by now, unless they are wiped as planned, or restored."""
         target = input.target
-        serving = with_quorum(await ask_running_members(self._tools, target))
+        statuses = await ask_running_members(self._tools, target)
+        restored = identity.cluster_id(target)
+        serving = with_quorum({pod: each for pod, each in statuses.items() if each.cluster_id != restored})
         planned = {each.name for each in target.candidates if each.reading is Reading.SERVING}
         newest = max((status.revision for status in serving.values()), default=0)
         if serving and (set(serving) - planned or target.source is None or newest >= target.source.revision):
-            raise PreconditionFailed(f"{', '.join(serving)} have a quorum now, so nothing is restored")
+            raise PreconditionFailed(
+                f"{', '.join(serving)} have a quorum now, and a restore would lose their writes"
+            )
         return StepResult(
             note="only the wiped members have a quorum" if serving else "no member follows a leader"
         )
 
-    @step("check that no volume has newer data", attempt=HOUR, total=2 * HOUR, interruptible=True)
-    async def confirm_source(self, input: PodsInput) -> StepResult:
+    @step(
+        "check that no volume has newer data",
+        attempt=HOUR,
+        total=2 * HOUR,
+        interruptible=True,
+        only_reads=True,
+    )
+    async def confirm_source(self, input: PodsInput) -> SourceConfirmed:
         """Now that every member is stopped, open again the data that has changed or could not be examined before."""
         target = input.target
         async with with_few_attempts(), fenced(self._tools, input) as attempt, AsyncExitStack() as stack:
             reader = Reader(target, self._tools.settings, stack)
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
-            opened = await gather(*(_must_not_be_newer(reader, target, volume) for volume in volumes))
-        return StepResult(note=f"{sum(opened)} of {len(volumes)} volumes had changed")
+            logs = dict(zip(input.pods, await gather(*(each.fingerprint() for each in volumes)), strict=True))
+            known = {each.name: each for each in target.candidates}
+            changed = [
+                each for each in volumes if logs[each.member.pod] != known[each.member.pod].fingerprint
+            ]
+            await gather(
+                *(_must_not_be_newer(reader, target, known[each.member.pod], each) for each in changed)
+            )
+        return SourceConfirmed(
+            fingerprints=logs, note=f"{len(changed)} of {len(volumes)} volumes had changed"
+        )
 
     async def _with_choice(
         self, target: RecoveryTarget, request: RecoveryRequest, read: list[Candidate], *, had_quorum: bool
@@ -166,18 +193,16 @@ def _not_read(pod: str, target: RecoveryTarget) -> Candidate:
     return Candidate(name=pod, problem=problem)
 
 
-async def _must_not_be_newer(reader: Reader, target: RecoveryTarget, volume: MemberVolume) -> bool:
-    before = next(each for each in target.candidates if each.name == volume.member.pod)
-    if target.source is None or before.fingerprint == (await volume.inspect())[2]:
-        return False
+async def _must_not_be_newer(
+    reader: Reader, target: RecoveryTarget, before: Candidate, volume: MemberVolume
+) -> None:
+    if target.source is None:
+        return
     await delete_copies(volume)
     now = await reader.read_member(volume)
     is_expected = target.source.reading is Reading.FILE and before.reading in (Reading.NONE, Reading.SERVING)
     if choice.is_newer(now, target.source, before) and not is_expected:
-        raise PreconditionFailed(
-            f"{now.name} has newer data than the plan knew, at revision {now.revision}: start again"
-        )
-    return True
+        raise PreconditionFailed(f"{now.name} has newer data than the plan knew, at revision {now.revision}")
 
 
 async def _with_source_saved(target: RecoveryTarget, copy: OpenedCopy, findings: Findings) -> RecoveryTarget:

@@ -7,7 +7,7 @@ from replace_etcd.cluster import LEASE, NODE, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
-from replace_etcd.kubernetes.edits.scale import scaled_back, scaled_to_zero
+from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
@@ -101,8 +101,9 @@ class RecoveryWorkloadActivities:
 
     @step("start the members of {target.stateful_set}", attempt=240, gives_back=True, priority=FIRST)
     async def start_members(self, input: RecoveryInput) -> LeftInPlace:
-        """Create the pods, scale etcd back, and hand the pods to the StatefulSet. A rollback creates the former pods.
+        """Create the pods, scale etcd back, and hand the pods to the StatefulSet.
 
+        A rollback creates the former pods, and only if the StatefulSet says that a recovery has stopped them.
         Idempotent: existing pods are kept, and only the record's pods get another owner.
         """
         tools, target = self._tools, input.target
@@ -115,7 +116,8 @@ class RecoveryWorkloadActivities:
                 await in_place.start(tools, attempt, target)
                 return LeftInPlace(note=", ".join(each.pod for each in members))
             found = await read_stateful_set(tools, target)
-            problems = await gather(*(self._create_pod(attempt, found, member) for member in members))
+            stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
+            problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
             change = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
             scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=change) or found
             await self._until_observed(scaled)
@@ -129,7 +131,8 @@ class RecoveryWorkloadActivities:
                     change=partial(self._handed_to, found),
                 )
         return LeftInPlace(
-            note=", ".join(each.pod for each in members), left=[each for each in problems if each]
+            note=", ".join(each.pod for each in stopped) or "none was stopped",
+            left=[each for each in problems if each],
         )
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:

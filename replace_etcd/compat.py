@@ -210,8 +210,9 @@ MOVED = {
     "workflows.engine.deleted_node": "workflows.engine.approval",
     "workflows.engine.failed_replicas": "workflows.fleet.replicas",
     "workflows.engine.one_approval": "workflows.fleet.approval",
-    "workflows.engine.recovery": "workflows.replacement.recovery",
+    "workflows.engine.recovery": "workflows.replacement.rollback",
     "workflows.options": "workflows.engine.activities",
+    "workflows.replacement.recovery": "workflows.replacement.rollback",
     "workflows.saga": "workflows.engine.steps workflows.engine.errors",
     "workflows.survey": "workflows.survey_etcd",
     "workflows.telling": "workflows.deliver_audit workflows.engine.delivery",
@@ -372,6 +373,7 @@ RENAMED = {
     "workflows.engine.audit": {"Chronicle": "AuditTrail"},
     "workflows.engine.steps": {"Saga": "Steps"},
     "workflows.fleet.approval": {"OneApproval": "FleetApproval"},
+    "workflows.replacement.rollback": {"Recovery": "Rollback"},
 }
 """For a module, the released names in it, each with today's name; a name with dots is in another module."""
 
@@ -424,7 +426,7 @@ CLASSES_WITH_KEYWORDS = (
     "workflows.engine.parent.Parent",
     "workflows.engine.removal.Removal",
     "workflows.engine.steps.Steps",
-    "workflows.replacement.recovery.Recovery",
+    "workflows.replacement.rollback.Rollback",
 )
 """The classes whose methods have such parameters."""
 
@@ -588,6 +590,7 @@ MEMBERS: dict[str, dict[str, Member]] = {
         "request_cancellation": _Saga.request_cancellation,
     },
     "workflows.fleet.replicas.FailedReplicas": {"hear": "note_event"},
+    "workflows.replacement.run.Run": {"recovery": "rollback"},
 }
 """For a class of today, the released names of its methods and fields, each with today's name or an implementation."""
 

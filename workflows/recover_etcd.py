@@ -1,11 +1,11 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-The steps are in `recovery/procedure.py`. If members have only left, `recovery/addition.py` adds them instead.
+The steps of its four procedures are in `recovery/`.
 """
 
 import asyncio
 from types import MappingProxyType
-from typing import Any, NoReturn
+from typing import Any, Protocol
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
@@ -13,33 +13,33 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.input import accept
-from workflows.recovery import addition, procedure
-from workflows.recovery.run import Run
+from workflows.recovery import add_members, delete, restore, undo
+from workflows.recovery.rollback import UNCHANGED, roll_back, roll_back_and_end
+from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.recovery_plan import RecoveryPlanActivities as Planning
     from activities.recovery_record import RecoveryRecordActivities as Record
-    from replace_etcd.errors import FINAL, NoProgress
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import WORKFLOW_TYPE, Action, RecoveryApproval, RecoveryRequest
-    from replace_etcd.models.request import Choice, SignedReason
+    from replace_etcd.models.request import SignedReason
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
-    from replace_etcd.temporal.details import held, refusal
-
-UNCHANGED = "etcd and its data were not changed"
-PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"
-STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
+    from replace_etcd.temporal.details import refusal
 
 
-class _Ended(Exception):
-    """The run ends with this outcome, once its Pods and its record are deleted."""
+class _Procedure(Protocol):
+    async def examine(self, run: Run) -> None: ...
+    async def carry_out(self, run: Run) -> str: ...
 
-    def __init__(self, outcome: Outcome, reason: str = "") -> None:
-        super().__init__(reason)
-        self.outcome = outcome
+
+_PROCEDURES: dict[Action, _Procedure] = {
+    Action.RESTORE: restore,
+    Action.UNDO: undo,
+    Action.DELETE_OLD_DATA: delete,
+}
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
@@ -51,8 +51,6 @@ class RecoverEtcd(TakesAnswers):
 
     def __init__(self) -> None:
         self._run = Run()
-        # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back.
-        self._run.steps.final_errors = [*FINAL, NoProgress.type_name]
         super().__init__(self._run.questions, self._run.report.rejections)
 
     @workflow.run
@@ -84,57 +82,42 @@ class RecoverEtcd(TakesAnswers):
     async def _recover(self) -> ReplacementResult:
         run = self._run
         try:
-            is_resumed = await self._plan()
+            await self._plan()
             await self._wait_for_approval()
-            if is_resumed:
+            if run.plan.resume:
                 await self._take_over()
-            elif run.target.action is Action.DELETE_OLD_DATA:
-                await procedure.delete_old_data(run)
-                return run.report.finish(Outcome.RECOVERED, "the old data is deleted")
-            elif run.target.addition:
-                return run.report.finish(Outcome.RECOVERED, await addition.add_members(run))
-            else:
-                await self._wait_until_nodes_are_off()
-                await procedure.prepare_and_stop(run)
-        except (_Ended, Stopped, StepFailed) as error:
-            return await self._roll_back(error)
-        run.pass_point_of_no_return()
-        while True:
-            try:
-                await procedure.switch_and_start(run)
-            except StepFailed as error:
-                await self._hold(error)
-            else:
-                is_undo = run.target.action is Action.UNDO
-                return run.report.finish(
-                    Outcome.RECOVERED, "the members have their old data again" if is_undo else ""
-                )
+            return run.report.finish(Outcome.RECOVERED, await self._procedure.carry_out(run))
+        except (Ended, Stopped, StepFailed) as error:
+            return await roll_back_and_end(run, error)
 
-    async def _plan(self) -> bool:
-        """Make the plan, and return whether it only finishes the switch of an earlier run."""
+    @property
+    def _procedure(self) -> _Procedure:
+        return add_members if self._run.target.addition else _PROCEDURES[self._run.target.action]
+
+    async def _plan(self) -> None:
+        """Make the plan. An earlier run is rolled back first; past its switch, the plan is to finish that run."""
         run = self._run
         await self._plan_from_objects()
         resume = run.plan.resume
-        is_resumed = resume is not None and resume.step in IRREVERSIBLE
-        if resume and not is_resumed and not run.request.dry_run:
+        if resume and resume.step not in IRREVERSIBLE and not run.request.dry_run:
             await self._take_over()
-            if run.target.addition:
-                await addition.roll_back(run, everything=resume.step is Phase.ADDING_MEMBERS)
-            else:
-                await procedure.roll_back(run, everything=True)
+            await roll_back(run, after=resume.step)
             run.steps.enter(Phase.PREFLIGHT)
             await self._plan_from_objects()
-        if run.plan.resume is None and run.target.addition:
-            await addition.examine(run)
-        if run.plan.resume is None and not run.target.addition:
-            await procedure.examine(run)
+        examined = None
+        while (
+            not run.plan.resume and examined is not self._procedure
+        ):  # newer data turns an addition into a restore
+            examined = self._procedure
+            run.steps.enter(Phase.EXAMINING)
+            await run.step(Record.claim_recovery_record)
+            await examined.examine(run)
         actions = [] if run.plan.refusals else actions_of(run.target)
         run.report.plan = run.plan.model_copy(update={"recovery": run.target, "actions": actions})
         run.audit.note(EventKind.PLANNED, plan=run.plan.model_dump(mode="json"))
         self._must_not_be_refused()
         if run.request.dry_run:
-            raise _Ended(Outcome.PLANNED)
-        return is_resumed
+            raise Ended(Outcome.PLANNED)
 
     async def _plan_from_objects(self) -> None:
         run = self._run
@@ -146,7 +129,7 @@ class RecoverEtcd(TakesAnswers):
 
     def _must_not_be_refused(self) -> None:
         if self._run.plan.refusals:
-            raise _Ended(Outcome.REFUSED, f"{refusal(self._run.plan)}; {UNCHANGED}")
+            raise Ended(Outcome.REFUSED, f"{refusal(self._run.plan)}; {UNCHANGED}")
 
     async def _take_over(self) -> None:
         """Claim the record of the unfinished run. Past the switch, no failure may lead to that run's rollback."""
@@ -168,72 +151,9 @@ class RecoverEtcd(TakesAnswers):
         if run.steps.stop_requested:
             raise Stopped
         if not is_answered:
-            raise _Ended(Outcome.DECLINED, f"nobody approved within {limit}; {UNCHANGED}")
+            raise Ended(Outcome.DECLINED, f"nobody approved within {limit}; {UNCHANGED}")
         if declined := run.questions.declined:
-            raise _Ended(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
-
-    async def _wait_until_nodes_are_off(self) -> None:
-        run, nodes = self._run, ", ".join(node.name for node in self._run.target.lost_nodes)
-        if not nodes:
-            return
-        why = (
-            f"not Ready: {nodes}. A member may still run there. If you know that each machine is off, confirm it;"
-            " if a node can come back, abort, because its data may be newer"
-        )
-        run.steps.enter(Phase.HELD)
-        if await run.questions.wait_for_node_down(run.request.limits.hold, why) is None:
-            raise (
-                Stopped
-                if run.steps.stop_requested
-                else _Ended(Outcome.DECLINED, f"nobody confirmed that {nodes} is off")
-            )
-
-    async def _roll_back(self, error: _Ended | Stopped | StepFailed) -> ReplacementResult:
-        run = self._run
-        has_begun = bool(
-            run.steps.to_undo & {"discard_restored_data", "start_clients", "release_departed_pods"}
-        )
-        was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
-        if isinstance(error, StepFailed) and error.lost_lock:
-            run.report.fail(
-                Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED,
-                f"{error}; this run changes nothing any more",
-            )
-        try:
-            if run.steps.to_undo:
-                await (addition if run.target.addition else procedure).roll_back(run)
-        except StepFailed as lost:
-            run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {lost}; this run changes nothing any more")
-        if isinstance(error, _Ended):
-            if error.outcome is Outcome.PLANNED:
-                return run.report.finish(Outcome.PLANNED)
-            run.report.fail(error.outcome, str(error))
-        if isinstance(error, Stopped):
-            await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.rollback_summary)
-        if not has_begun:
-            run.report.fail(Outcome.REFUSED, f"{error}; {PARTLY_DELETED if was_deleting else UNCHANGED}")
-        return run.report.fail(Outcome.ROLLED_BACK, f"{error}; {run.steps.rollback_summary}")
-
-    async def _hold(self, error: StepFailed) -> None:
-        """Ask people how to go on; returns only if somebody answers `retry`."""
-        run, reason = self._run, held(error.why, [], STAYS)
-        if error.lost_lock:
-            run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; this run changes nothing any more")
-        run.steps.enter(Phase.HELD)
-        await self._write_into_record(reason)
-        resolution, _ = await run.questions.hold(run.request.limits.hold, reason)
-        if resolution is None or resolution.choice is Choice.ABANDON:
-            await self._leave_incomplete(f"{error}; {STAYS}; the next recovery continues here")
-
-    async def _leave_incomplete(self, reason: str) -> NoReturn:
-        await self._write_into_record(reason, Outcome.LEFT_INCOMPLETE)
-        self._run.report.fail(Outcome.LEFT_INCOMPLETE, reason)
-
-    async def _write_into_record(self, reason: str, outcome: Outcome | None = None) -> None:
-        try:
-            await self._run.compensate(Record.note_recovery_reason, reason=reason, outcome=outcome)
-        except StepFailed as lost:
-            self._run.report.fail(Outcome.LEFT_INCOMPLETE, f"{reason}; {lost}")
+            raise Ended(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
 
     @workflow.query(name="progress")
     def progress(self) -> Progress:

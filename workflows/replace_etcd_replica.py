@@ -50,7 +50,7 @@ class ReplaceEtcdReplica(TakesAnswers):
         """
         self._run.report.begin(accept(ReplacementRequest, submitted))
         self.listen()
-        parent = self._run.audit.parent = self._run.recovery.parent = Parent(approved) if approved else None
+        parent = self._run.audit.parent = self._run.rollback.parent = Parent(approved) if approved else None
         # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
         work = asyncio.create_task(self._replace_and_conclude_audit(parent))
         while not work.done():
@@ -106,16 +106,16 @@ class ReplaceEtcdReplica(TakesAnswers):
             self._utility_pods_lost += 1
             if self._utility_pods_lost <= MAX_UTILITY_POD_RECREATIONS:
                 return
-        if await run.recovery.may_roll_back(error):
-            await run.recovery.roll_back(error)
-        await run.recovery.hold(error, run.request.limits)
+        if await run.rollback.may_roll_back(error):
+            await run.rollback.roll_back(error)
+        await run.rollback.hold(error, run.request.limits)
 
     async def _plan_again_or_hold(self) -> None:
         while True:
             try:
                 return await planning.plan_again(self._run)
             except StepFailed as error:
-                await self._run.recovery.hold(error, self._run.request.limits)
+                await self._run.rollback.hold(error, self._run.request.limits)
 
     def _handle_cancellation(self) -> None:
         self._run.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")

@@ -2,7 +2,7 @@
 
 A terminated workflow runs no compensation. So a Schedule starts this workflow every minute. It reads every record, and
 for each interrupted replacement starts a child workflow that rolls back, or after a removal leaves a safe state.
-`recovery/interrupted.py` has the same for a recovery.
+`recovery/rollback.py` has the same for a recovery.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from workflows.engine.delivery import hand_over
 from workflows.engine.errors import StepFailed, reason_of
 from workflows.engine.input import accept
 from workflows.engine.steps import Steps
-from workflows.recovery.interrupted import roll_back_or_close
+from workflows.recovery.rollback import roll_back_or_close
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members

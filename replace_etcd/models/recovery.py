@@ -208,6 +208,10 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
         by_pod = {member.pod: member for member in (*self.members, *changed)}
         return self.model_copy(update={"members": list(by_pod.values())})
 
+    def without_lost_nodes(self) -> Self:
+        """Return the target for the time after every member has left its lost node."""
+        return self.with_members([each.model_copy(update={"lost_node": None}) for each in self.members])
+
     @property
     def lost_nodes(self) -> list[LostNode]:
         """The nodes that somebody has to confirm as off."""

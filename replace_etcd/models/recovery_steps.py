@@ -23,6 +23,13 @@ class PodsInput(RecoveryInput):
     pods: list[str]
 
 
+class SwitchInput(PodsInput):
+    """The input of the switch."""
+
+    fingerprints: dict[str, str] = {}
+    """By pod, the write-ahead log that was checked. A volume with another log is not switched."""
+
+
 class ExaminationInput(PodsInput):
     """The input of the examination."""
 
@@ -44,6 +51,18 @@ class TargetUpdated(StepResult):
     target: RecoveryTarget
     checks: list[Check] = []
     snapshot: Snapshot | None = None
+
+
+class SourceConfirmed(StepResult):
+    """No volume has newer data than the source, as long as its write-ahead log has this fingerprint; by pod."""
+
+    fingerprints: dict[str, str] = {}
+
+
+class SwitchedVolumes(StepResult):
+    """The pods on whose volumes the switch has begun."""
+
+    pods: list[str]
 
 
 class Verified(LeftInPlace):

@@ -49,7 +49,9 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
             f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {tools.settings.record})"
         )
     await wait_for_lease_end(record)
-    kept = record.model_dump(include={"furthest", "backup", "new_member_id"})
+    # The undo of an unfinished restore has its own switch before it.
+    is_undo = record.recovery and wanted.recovery and record.recovery.action is not wanted.recovery.action
+    kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id"})
     inherited = Record.model_validate(wanted.model_dump() | kept)
     await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, inherited)})
     return f"taken over from {record.workflow_id}, run {record.first_run_id}"

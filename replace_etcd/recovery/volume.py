@@ -144,6 +144,10 @@ class MemberVolume:
         database, log, fingerprint = (await self.shell("reading the volume", INSPECT)).split("\n")[:3]
         return int(database), int(log) * 1024, fingerprint.partition(" ")[0]
 
+    async def fingerprint(self) -> str:
+        """Return a value that changes whenever the member writes to its write-ahead log; empty without a log."""
+        return (await self.inspect())[2]
+
     async def copy_to(self, directory: str) -> None:
         """Copy the member's data, so that etcd can be started on the copy."""
         await self.shell("copying the data", COPY, directory)
@@ -187,6 +191,10 @@ class MemberVolume:
     async def is_prepared(self) -> bool:
         """Whether the restored data lies beside the old data, or is in use already."""
         return bool(await self.shell("test", '[ ! -d "$work/new" ] || echo yes'))
+
+    async def has_begun_to_switch(self) -> bool:
+        """Whether the switch to the restored data has moved anything."""
+        return bool(await self.shell("test", '[ ! -d "$work/old" ] || echo yes'))
 
     async def prepare(self, attempt: str, size: int) -> None:
         """Restore `SOURCE` beside the old data, as this member of the new cluster, in the attempt's own directory."""

@@ -194,6 +194,13 @@ async def test_members_are_not_stopped_if_the_lost_node_has_answered(examined):
         await renew(lease["spec"]["renewTime"])
 
 
+async def test_rollback_starts_no_member_that_the_run_has_not_stopped(examined):
+    absent = examined.target.member(SURVIVOR).model_copy(update={"pod": f"{STATEFUL_SET}-3"})
+    target, fence = examined.target.with_members([absent]), {"phase": Phase.ROLLING_BACK}
+    await examined.run("start_members", target=target, fence=fence)
+    assert await examined.product.kube.find("pods", absent.pod, NAMESPACE) is None
+
+
 @shared
 async def prepared(examined):
     await examined.run("restore_beside_old_data")
@@ -265,6 +272,12 @@ async def test_retry_does_not_delete_the_new_claim(renewed):
         await steps.run("renew_lost_volumes")
 
 
+async def test_volume_on_which_etcd_has_run_since_the_check_is_not_switched(renewed):
+    steps, _ = renewed
+    checked = (await steps.run("confirm_source")).fingerprints | {SURVIVOR: "of an earlier log"}
+    await is_refused(steps, "switch_data", NoProgress, f"etcd has run in {SURVIVOR}", fingerprints=checked)
+
+
 @shared
 async def switched(renewed):
     steps, _ = renewed
@@ -283,7 +296,16 @@ async def test_rollback_does_not_delete_the_old_data_after_the_switch(switched):
 
 
 async def test_old_data_is_not_deleted_by_an_overtaken_attempt(switched):
-    await is_fenced(switched, "delete_kept_data")
+    await is_fenced(switched, "delete_kept_data", pods=[])
+
+
+async def test_old_data_is_not_deleted_while_its_member_does_not_serve(switched):
+    await is_refused(switched, "delete_kept_data", PreconditionFailed, "still needed")
+
+
+async def test_switched_volumes_are_found_and_the_record_stays_past_the_switch(switched):
+    assert (await switched.run("find_switched_volumes", pods=REPLICAS)).pods == list(REPLICAS)
+    assert (await RecoverySteps(switched.product, action="delete_old_data").plan()).refusals
 
 
 @pytest.mark.parametrize("action", ["delete_old_data", "undo"])

@@ -13,7 +13,7 @@ from replace_etcd.models.recovery import (
     RecoveryMember,
     RecoveryTarget,
 )
-from replace_etcd.models.recovery_steps import TargetUpdated, Verified
+from replace_etcd.models.recovery_steps import SwitchedVolumes, TargetUpdated, Verified
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, PreflightResult
 from replace_etcd.temporal import replacements
@@ -79,6 +79,7 @@ def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=No
         "find_kept_data": TargetUpdated(target=planned),
         "keep_source_snapshot": TargetUpdated(target=kept, snapshot=SNAPSHOT),
         "restore_beside_old_data": TargetUpdated(target=kept),
+        "find_switched_volumes": SwitchedVolumes(pods=[]),
         "switch_data": LeftInPlace(left=[f"the former data is on each volume; delete it with: {DELETE}"]),
         "verify_recovery": Verified(members=VOTERS),
     }

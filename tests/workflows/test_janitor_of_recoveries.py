@@ -8,10 +8,10 @@ from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome
 from tests.support.interrupted import FIND, ONE, TAKE, found, records, restored
 from tests.support.scripted_recovery import in_time, recovery_record
-from workflows.recovery.procedure import COMPENSATIONS
+from workflows.recovery.rollback import OF_A_SWITCH
 
 RECOVERY = {"action": Action.RESTORE, "replica": "kube-etcd", "workflow_id": "recover-etcd.user-cluster-1"}
-ROLLBACK = ["take_over_recovery", *(each.__name__ for each in COMPENSATIONS)]
+ROLLBACK = ["take_over_recovery", *(each.__name__ for each in OF_A_SWITCH)]
 
 
 def terminated(script, seen, reached, *others):

@@ -29,6 +29,7 @@ START = [
     "delete_recovery_record",
 ]
 BEFORE, AFTER = [*EXAMINE, *PREPARE, *STOP], [*SWITCH, *START]
+AGAIN = ["find_switched_volumes", "confirm_lost_quorum", *STOP]
 CLEAN_UP = ["delete_recovery_pods", "delete_recovery_record"]
 ROLLBACK = [
     "discard_restored_data",
@@ -117,7 +118,9 @@ async def test_a_failure_after_the_switch_holds_and_retry_goes_on(scripted, scri
         script.calls.clear()
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
         assert (await in_time(run.result())).outcome is Outcome.RECOVERED
-        assert script.calls == (AFTER if step in SWITCH else START), "started members are not stopped again"
+        assert script.calls == ([*AGAIN, *AFTER] if step in SWITCH else START), (
+            "started members are not stopped again"
+        )
 
 
 async def test_an_abandoned_hold_leaves_the_record_and_starts_nothing(scripted, script):
@@ -193,7 +196,11 @@ async def test_a_run_that_ended_before_the_switch_is_rolled_back_and_planned_aga
 
 
 async def test_a_run_that_ended_after_the_switch_is_only_finished(scripted, script):
-    for phase, rest in ((Phase.SWITCHING, AFTER), (Phase.STARTING, START), (Phase.RESTORING, START)):
+    for phase, rest in (
+        (Phase.SWITCHING, [*AGAIN, *AFTER]),
+        (Phase.STARTING, START),
+        (Phase.RESTORING, START),
+    ):
         script_recovery(script, resume=phase)
         result = await in_time((await approved(scripted)).result())
         assert (result.resumed_from, script.calls) == (phase, [*EXAMINE[:2], *rest])

@@ -51,6 +51,7 @@ class Steps:
         """Whether `to_undo` also covers the changes of earlier runs."""
         self.final_errors = FINAL
         """The errors that are not retried before the point of no return."""
+        self.final_errors_afterwards = ALWAYS_FINAL
         self.target: ReplacementTarget  # bound before the first step that changes anything
         self._changed = changed
         self._noted = noted
@@ -220,7 +221,7 @@ class Steps:
 
     async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
         self._raise_if_stopped()
-        final = ALWAYS_FINAL if self.member_removal.may_be_applied else self.final_errors
+        final = self.final_errors_afterwards if self.member_removal.may_be_applied else self.final_errors
         result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
         self._raise_if_stopped()
         return result

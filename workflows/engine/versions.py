@@ -70,6 +70,11 @@ def state_fits_a_payload() -> bool:
     return workflow.patched("the-state-fits-a-payload")
 
 
+def recovery_looks_again() -> bool:
+    """Whether a recovery repeats its checks before it continues a switch after a hold or an interruption."""
+    return workflow.patched("a-recovery-looks-again")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

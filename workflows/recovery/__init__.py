@@ -1,1 +1,5 @@
-"""The procedures of `RecoverEtcd`: `procedure.py` has every step in order, and `run.py` what the steps share."""
+"""The four procedures of `RecoverEtcd`: `restore`, `undo`, `delete` and `add_members`.
+
+Each has `examine`, which reads the volumes for the plan, and `carry_out`, which follows the approval. A step that fails
+raises. `run.py` has what the procedures share, and `rollback.py` what follows a failure before the point of no return.
+"""

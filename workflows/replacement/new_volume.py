@@ -25,7 +25,7 @@ async def move_to_new_volume(run: Run) -> None:
     run.enter(Phase.DRAINING)
     await run.step(Node.cordon_node)
     await run.step(Utility.create_utility_pod, f"create the utility Pod on {run.target.utility_node}")
-    await run.recovery.delete_pod_of_dead_node(run.target)
+    await run.rollback.delete_pod_of_dead_node(run.target)
     if run.todo.remove:
         await remove_member(run)
     run.enter(Phase.CLEANING)

@@ -62,9 +62,9 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
 async def _wait_for_usable_node(run: Run) -> None:
     """Hold until the pod's node is Ready; with `--new-volume`, until somebody has confirmed that the node is off."""
     while not run.target.node_ready:
-        if run.target.volume_to_leave and run.recovery.is_known_to_be_off(run.target):
+        if run.target.volume_to_leave and run.rollback.is_known_to_be_off(run.target):
             return
-        moved = await run.recovery.leave_dead_node(run.target, run.request.limits)
+        moved = await run.rollback.leave_dead_node(run.target, run.request.limits)
         await plan_again(run, pod_was_moved=moved)
 
 

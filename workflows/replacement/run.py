@@ -12,7 +12,7 @@ from workflows.engine.compensations import Compensations
 from workflows.engine.questions import Questions
 from workflows.engine.report import Report
 from workflows.engine.steps import Steps
-from workflows.replacement.recovery import Recovery
+from workflows.replacement.rollback import Rollback
 from workflows.replacement.todo import Todo
 
 with workflow.unsafe.imports_passed_through():
@@ -33,7 +33,7 @@ class Run:
         self.compensations = Compensations(self.steps)
         self.questions = Questions(self.steps, self.audit, self.publish)
         self.report = Report(self.steps, self.questions, self.audit)
-        self.recovery = Recovery(self.steps, self.compensations, self.questions, self.report)
+        self.rollback = Rollback(self.steps, self.compensations, self.questions, self.report)
         self.target: ReplacementTarget
         """The target of the latest plan that was not refused."""
         self.todo = Todo()

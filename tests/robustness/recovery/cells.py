@@ -59,7 +59,10 @@ STEPS = {
         "start_clients": (PATCH_SET,),
         "delete_recovery_record": ("DELETE .*/configmaps",),
     },
-    Path.HELD: {"note_recovery_reason": ("PUT .*/configmaps",)},
+    Path.HELD: {
+        "note_recovery_reason": ("PUT .*/configmaps",),
+        "find_switched_volumes": ("PUT .*/configmaps",),
+    },
     Path.LOST_NODE: {
         "renew_lost_volumes": ("DELETE .*/persistentvolumeclaims", "POST .*/persistentvolumeclaims")
     },

@@ -1,6 +1,6 @@
-"""The steps of a recovery that restores nothing: members have left, and the others have a quorum.
+"""Adds the members that have left, while the others have a quorum; nothing is restored.
 
-There is no point of no return. A step that fails raises, and `RecoverEtcd` rolls back; a promoted member stays.
+There is no point of no return: a failed step rolls back, and a promoted member stays.
 """
 
 from temporalio import workflow
@@ -15,18 +15,9 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.recovery.addition import ONLY_FOR_A_RESTORE, addition_of
 
-COMPENSATIONS = (
-    Learners.remove_learner,
-    Pods.delete_recovery_pods,
-    Departed.release_departed_pods,
-    Record.delete_recovery_record,
-)
-
 
 async def examine(run: Run) -> None:
     """Read the data of the departed members. If it is newer, the target loses its `addition`, and a restore follows."""
-    run.steps.enter(Phase.EXAMINING)
-    await run.step(Record.claim_recovery_record)
     await run.step(Departed.examine_departed_data)
     if run.target.addition:
         checks = [each for each in run.plan.checks if each.name not in ONLY_FOR_A_RESTORE]
@@ -34,7 +25,7 @@ async def examine(run: Run) -> None:
 
 
 # fmt: off
-async def add_members(run: Run) -> str:
+async def carry_out(run: Run) -> str:
     """Add each departed member, and return the result in words."""
     departed, patience = addition_of(run.target).departed, run.request.limits.rejoin.total_seconds()
     run.steps.enter(Phase.ADDING_MEMBERS)
@@ -50,13 +41,3 @@ async def add_members(run: Run) -> str:
     await run.step(Record.delete_recovery_record)
     return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and no write was lost"
 # fmt: on
-
-
-async def roll_back(run: Run, *, everything: bool = False) -> None:
-    """Run the compensations that are due; `everything` for the unknown changes of an earlier run."""
-    run.steps.enter(Phase.ROLLING_BACK)
-    due = run.steps.to_undo | {"delete_recovery_pods", "delete_recovery_record"}
-    for compensation in COMPENSATIONS:
-        if everything or compensation.__name__ in due:
-            await run.compensate(compensation)
-    run.steps.to_undo.clear()

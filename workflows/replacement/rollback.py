@@ -35,7 +35,7 @@ with workflow.unsafe.imports_passed_through():
 GIVES_UP = "this run changes nothing any more"
 
 
-class Recovery:
+class Rollback:
     """The rollback and the holds of one replacement."""
 
     def __init__(

@@ -1,0 +1,26 @@
+"""Deletes the data that earlier recoveries have kept. etcd keeps running."""
+
+from temporalio import workflow
+
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.recovery_data import RecoveryDataActivities as Data
+    from activities.recovery_pods import RecoveryPodActivities as Pods
+    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.recovery_source import RecoverySourceActivities as Source
+    from replace_etcd.models.phase import Phase
+
+
+async def examine(run: Run) -> None:
+    """Find the old data on each volume."""
+    await run.step(Source.find_kept_data)
+
+
+async def carry_out(run: Run) -> str:
+    """Delete the old data, if every member is still healthy."""
+    run.steps.enter(Phase.PREPARING)
+    await run.step(Data.delete_kept_data)
+    await run.step(Pods.delete_recovery_pods)
+    await run.step(Record.delete_recovery_record)
+    return "the old data is deleted"

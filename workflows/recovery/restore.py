@@ -1,0 +1,112 @@
+"""Restores the newest data as a new cluster. The point of no return is the first volume that is really switched."""
+
+from temporalio import workflow
+
+from workflows.engine import versions
+from workflows.engine.errors import StepFailed
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.recovery_data import RecoveryDataActivities as Data
+    from activities.recovery_pods import RecoveryPodActivities as Pods
+    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.recovery_source import RecoverySourceActivities as Source
+    from activities.recovery_verification import RecoveryVerificationActivities as Verification
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.errors import PreconditionFailed
+    from replace_etcd.models.etcd_diagnosis import Cause
+    from replace_etcd.models.phase import Phase
+
+UNSOUND = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.DIFFERENT_DATA, Cause.REMOVED)
+COMPENSATIONS = ("discard_restored_data", "delete_recovery_pods", "start_members", "start_clients")
+SET_ASIDE = (
+    "writes that etcd has acknowledged since the plan are only in the old data, to which --undo returns"
+)
+
+
+async def examine(run: Run) -> None:
+    """Open the data on each volume, and choose the source."""
+    failed = run.plan.diagnosis.failed if run.plan.diagnosis else []
+    unsound = [member.pod for member in failed if member.cause in UNSOUND]
+    await run.step(Source.examine_data, pods=run.with_volume, unsound=unsound)
+
+
+# fmt: off
+async def carry_out(run: Run) -> str:
+    """Restore, or finish the switch of an earlier run. Return what the result has to add."""
+    if not run.plan.resume:
+        await run.wait_until_nodes_are_off()
+        run.steps.enter(Phase.PREPARING)
+        await run.step(Data.keep_source_snapshot)
+        await run.step(Data.restore_beside_old_data, pods=_mountable(run))    # before the first pod stops
+        await _stop(run)
+    await run.with_holds(_switch_and_start)
+    return SET_ASIDE if run.sets_writes_aside else ""
+
+
+async def _stop(run: Run) -> None:
+    await run.step(Source.confirm_lost_quorum)
+    run.steps.enter(Phase.STOPPING)
+    await run.step(Workloads.stop_clients)
+    await run.step(Workloads.stop_members)
+    run.fingerprints = (await run.step(Source.confirm_source, pods=run.with_volume)).fingerprints
+    if _mountable(run) != run.with_volume:                                    # ReadWriteOncePod
+        await run.step(Data.restore_beside_old_data, pods=run.with_volume)
+
+
+async def _switch_and_start(run: Run) -> None:
+    if not run.is_switched:
+        if run.steps.furthest is Phase.SWITCHING and versions.recovery_looks_again():
+            await _look_again(run)                                            # after a hold or an interruption
+        run.pass_point_of_no_return()
+        run.steps.enter(Phase.SWITCHING)
+        await run.step(Workloads.stop_members)
+        if run.lacks_a_volume:                                                # a lost node, or a missing claim
+            await run.step(Pods.renew_lost_volumes)
+        if run.lacks_a_volume or run.target.keeps_pods:                       # a deleted pod has a new emptyDir
+            await run.step(Data.restore_beside_old_data)
+        await run.step(Data.switch_data)
+    run.steps.enter(Phase.STARTING)
+    await run.step(Pods.delete_recovery_pods)
+    await run.step(Workloads.start_members)
+    run.steps.enter(Phase.VERIFYING)
+    run.report.members = (await run.step(Verification.verify_recovery)).members
+    run.steps.enter(Phase.RESTORING)
+    await run.step(Workloads.start_clients)
+    await run.step(Record.delete_recovery_record)
+# fmt: on
+
+
+async def _look_again(run: Run) -> None:
+    """Repeat the checks that have justified the switch. While no volume is switched, a refusal rolls back."""
+    run.steps.enter(Phase.SWITCHING)
+    switched = (await run.step(Data.find_switched_volumes, pods=run.mounted)).pods
+    run.fingerprints = {}
+    if not switched:
+        run.return_before_the_switch(COMPENSATIONS)
+        await _stop(run)
+        return
+    run.forget_lost_nodes()
+    if not run.sets_writes_aside:
+        await _ask_about_new_writes(run, switched)
+
+
+async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:
+    """Hold once if the members that are not switched yet have accepted writes. The next `retry` sets those aside."""
+    others = [pod for pod in run.with_volume if pod not in switched]
+    try:
+        await run.step(Source.confirm_lost_quorum)
+        await run.step(Workloads.stop_members)
+        run.fingerprints = (await run.step(Source.confirm_source, pods=others)).fingerprints
+    except StepFailed as error:
+        if error.kind != PreconditionFailed.type_name or error.name == "stop_members":
+            raise
+        run.sets_writes_aside = True
+        choice = (
+            f"the switch is made on {', '.join(switched)} already; `retry` finishes it, and then {SET_ASIDE}"
+        )
+        raise StepFailed(error.name, error.kind, f"{error.why}; {choice}") from error
+
+
+def _mountable(run: Run) -> list[str]:
+    return [pod for pod in run.with_volume if not run.target.member(pod).is_exclusive]

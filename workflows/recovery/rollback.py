@@ -1,0 +1,113 @@
+"""Rolls a recovery back: its own run after a failure, the next run after an interruption, or the janitor."""
+
+from temporalio import workflow
+
+from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.steps import Steps
+from workflows.recovery.run import GIVES_UP, Ended, Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.recovery_data import RecoveryDataActivities as Data
+    from activities.recovery_departed import RecoveryDepartedActivities as Departed
+    from activities.recovery_learners import RecoveryLearnerActivities as Learners
+    from activities.recovery_pods import RecoveryPodActivities as Pods
+    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models.janitor import RecoveryTakenOver
+    from replace_etcd.models.phase import IRREVERSIBLE, Phase
+    from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
+    from replace_etcd.models.request import Limits
+    from replace_etcd.models.result import Outcome, ReplacementResult
+
+OF_A_SWITCH = (
+    Data.discard_restored_data,
+    Pods.delete_recovery_pods,
+    Workloads.start_members,
+    Workloads.start_clients,
+    Record.delete_recovery_record,
+)
+OF_AN_ADDITION = (
+    Learners.remove_learner,
+    Pods.delete_recovery_pods,
+    Departed.release_departed_pods,
+    Record.delete_recovery_record,
+)
+UNCHANGED = "etcd and its data were not changed"
+PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"
+
+
+async def roll_back(run: Run, *, after: Phase | None = None) -> None:
+    """Run the compensations that are due; `after` is the phase of an earlier run, whose changes are not known.
+
+    Each compensation undoes only the changes that it finds marked as a recovery's.
+    """
+    run.steps.enter(Phase.ROLLING_BACK)
+    due, everything = run.steps.to_undo, after is not None
+    if run.target.addition:
+        due, everything = (
+            due | {"delete_recovery_pods", "delete_recovery_record"},
+            after is Phase.ADDING_MEMBERS,
+        )
+    for compensation in OF_AN_ADDITION if run.target.addition else OF_A_SWITCH:
+        if not (everything or compensation.__name__ in due):
+            continue
+        if compensation is not Data.discard_restored_data:
+            await run.compensate(compensation)
+        elif run.target.snapshot_path:
+            await run.compensate(Data.discard_restored_data, pods=run.mounted)
+    run.steps.to_undo.clear()
+
+
+async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
+    """End a run that has switched no volume."""
+    has_begun = bool(run.steps.to_undo & {"discard_restored_data", "start_clients", "release_departed_pods"})
+    was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
+    if isinstance(error, StepFailed) and error.lost_lock:
+        run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, f"{error}; {GIVES_UP}")
+    try:
+        if run.steps.to_undo:
+            await roll_back(run)
+    except StepFailed as lost:
+        run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {lost}; {GIVES_UP}")
+    if isinstance(error, Ended):
+        if error.outcome is Outcome.PLANNED:
+            return run.report.finish(Outcome.PLANNED)
+        run.report.fail(error.outcome, str(error))
+    if isinstance(error, Stopped):
+        await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.rollback_summary)
+    if not has_begun:
+        run.report.fail(Outcome.REFUSED, f"{error}; {PARTLY_DELETED if was_deleting else UNCHANGED}")
+    return run.report.fail(Outcome.ROLLED_BACK, f"{error}; {run.steps.rollback_summary}")
+
+
+class _Inherited(Run):
+    """The interrupted run, whose compensations become steps of the janitor."""
+
+    def __init__(self, steps: Steps, target: RecoveryTarget) -> None:
+        super().__init__()
+        self.steps, self.target = steps, target
+
+    @property
+    def request(self) -> RecoveryRequest:
+        return RecoveryRequest(user_cluster=self.target.user_cluster, action=self.target.action)
+
+
+async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> str:
+    """For the janitor: roll back before the switch; after it, close the record for the next run. Return the reason.
+
+    The janitor never switches data, because that needs an approval.
+    """
+    run = _Inherited(steps, taken.target)
+    steps.covers_earlier_runs = True
+    steps.inherit(Limits(), taken.previous_run_ids, taken.furthest)
+    steps.enter(taken.furthest)
+    if taken.furthest in IRREVERSIBLE:
+        run.pass_point_of_no_return()
+        reason = f"{ended}; {taken.note}"
+        await run.compensate(Record.note_recovery_reason, reason=reason, outcome=Outcome.INTERRUPTED)
+        return reason
+    await roll_back(run, after=taken.furthest)
+    if taken.target.action is Action.DELETE_OLD_DATA and taken.furthest is Phase.PREPARING:
+        return f"{ended}; {PARTLY_DELETED}"
+    is_restore = taken.target.action is Action.RESTORE and not taken.target.addition
+    return f"{ended}; {steps.rollback_summary}{'; the quorum is not recovered' if is_restore else ''}"

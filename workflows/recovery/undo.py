@@ -1,0 +1,46 @@
+"""Returns to the data that the last restore has kept. The data that is in use is set aside, and never deleted."""
+
+from temporalio import workflow
+
+from workflows.engine import versions
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.recovery_data import RecoveryDataActivities as Data
+    from activities.recovery_pods import RecoveryPodActivities as Pods
+    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.recovery_source import RecoverySourceActivities as Source
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models.phase import Phase
+
+
+async def examine(run: Run) -> None:
+    """Find the old data on each volume."""
+    await run.step(Source.find_kept_data)
+
+
+async def carry_out(run: Run) -> str:
+    """Undo the last restore, also one that has failed its verification; or finish the undo of an earlier run."""
+    if not run.plan.resume:
+        run.steps.enter(Phase.STOPPING)
+        await run.step(Workloads.stop_clients)
+    await run.with_holds(_switch_and_start)
+    return "the members have their old data again"
+
+
+async def _switch_and_start(run: Run) -> None:
+    """The members stop past the point of no return: with a quorum, nothing undoes what a preStop hook does."""
+    if not run.is_switched:
+        is_repeated = run.steps.furthest is Phase.SWITCHING
+        run.pass_point_of_no_return()
+        run.steps.enter(Phase.SWITCHING)
+        if is_repeated and versions.recovery_looks_again():
+            await run.step(Workloads.stop_clients)
+        await run.step(Workloads.stop_members)
+        await run.step(Data.switch_data)
+    run.steps.enter(Phase.STARTING)
+    await run.step(Pods.delete_recovery_pods)
+    await run.step(Workloads.start_members)
+    run.steps.enter(Phase.RESTORING)
+    await run.step(Workloads.start_clients)
+    await run.step(Record.delete_recovery_record)
