@@ -39,7 +39,14 @@ pytest.register_assert_rewrite("tests.support.product")
 ON_A_REAL_CONTROL_PLANE = re.compile(r"\[(.*-)?real(-.*)?\]")
 ON_REAL_NODES = "tests/nodes/"
 END_TO_END = {"e2e", "attacks"}
-MATRIX = "robustness/test_quick_tier"
+TAKE_MINUTES = tuple(
+    f"tests/{name}"
+    for name in (
+        "robustness/recovery/test_every_path",
+        "activities/test_recovery_guards",
+        "robustness/test_quick_tier",
+    )
+)
 UNIT = "tests/unit/"
 FRUGAL = {"LAB_WRITE_SECONDS": "0.15", "GOGC": "400", "GOMAXPROCS": "1"}
 """Several labs share two cores, so what a lab consumes while its test waits decides how long the suite takes."""
@@ -98,7 +105,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _duration_rank(nodeid: str) -> int:
     """Sort key: tests that take minutes come first, so that no worker is left alone with one; unit tests come last."""
-    if ON_A_REAL_CONTROL_PLANE.search(nodeid) or MATRIX in nodeid:
+    if ON_A_REAL_CONTROL_PLANE.search(nodeid) or nodeid.startswith((ON_REAL_NODES, *TAKE_MINUTES)):
         return 0
     if _is_end_to_end(nodeid):
         return 1
@@ -122,6 +129,8 @@ class SideBySide(LoadScopeScheduling):
     def _split_scope(self, nodeid: str) -> str:
         if nodeid.startswith(ON_REAL_NODES):
             return "real nodes"
+        if nodeid.startswith(TAKE_MINUTES):
+            return nodeid.partition(".py")[0]
         if ON_A_REAL_CONTROL_PLANE.search(nodeid):
             return f"a real control plane, {'end to end' if _is_end_to_end(nodeid) else 'in parts'}"
         return "::".join(nodeid.split("::")[: 2 if _is_end_to_end(nodeid) else 1])

@@ -39,7 +39,6 @@ from replace_etcd.settings import Settings
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
-from tests.support.backends.lab import as_asked
 from tests.support.product import NAMESPACE
 from tests.support.script import TARGET
 
@@ -100,7 +99,7 @@ class PreparedSnapshot:
 @asynccontextmanager
 async def prepared_snapshot(options: LabOptions) -> AsyncIterator[PreparedSnapshot]:
     """Everything that comes before the snapshot, by the steps themselves."""
-    async with running_lab(as_asked(options)) as lab:
+    async with running_lab(options) as lab:
         cluster = await connect(str(lab.kubeconfig), None)
         try:
             await lab.destroy(FAILED, "corrupt-wal")

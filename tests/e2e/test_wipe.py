@@ -23,7 +23,6 @@ from replace_etcd.models.steps import StepInput, UtilityPodInput
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ActivityHarness
-from tests.support.backends.lab import as_asked
 from tests.support.product import NAMESPACE
 from tests.support.script import TARGET
 
@@ -81,7 +80,7 @@ def lab_options() -> LabOptions:
 
 @pytest.fixture
 async def cluster(lab_options: LabOptions) -> AsyncIterator[AdminCluster]:
-    async with running_lab(as_asked(lab_options)) as lab:
+    async with running_lab(lab_options) as lab:
         connected = await connect(str(lab.kubeconfig), None)
         yield connected
         await connected.close()

@@ -1,1 +1,1 @@
-"""Situations on real kubelets: `make test-nodes`."""
+"""Situations on real kubelets."""

@@ -36,7 +36,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.support.backends.lab import LabBackend, as_asked, lab_backend
+from tests.support.backends.lab import LabBackend, lab_backend
 from tests.support.lab.control_plane import client, control_plane, pki, scratch
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.script import TARGET
@@ -187,7 +187,7 @@ async def harness(scratch: ScratchNamespace, cluster: AdminCluster) -> ActivityH
 @asynccontextmanager
 async def activities_in_lab(options: LabOptions) -> AsyncIterator[ActivityHarness]:
     """Start a lab, and yield a harness for its user cluster."""
-    async with lab_backend(as_asked(options)) as backend:
+    async with lab_backend(options) as backend:
         yield ActivityHarness.in_lab(backend)
 
 

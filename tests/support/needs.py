@@ -118,6 +118,5 @@ NEEDS = {
     "helm": Need(lambda: shutil.which("helm") is not None, "no helm for the chart: make programs"),
     "docker compose": Need(_docker_compose, "no docker with its compose plugin"),
     "real nodes": Need(lambda: not what_is_missing(), what_is_missing()),
-    "fallback": Need(lambda: not _real_control_plane(), "only for a machine without a real control plane"),
     "root": Need(lambda: os.geteuid() == 0, "not root"),
 }

@@ -17,7 +17,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
-import pytest
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import ApplicationError
@@ -39,7 +38,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.backends import Backend
-from tests.support.backends.lab import LabBackend, as_asked, lab_backend, newer_etcd, proxied_lab_backend
+from tests.support.backends.lab import LabBackend, lab_backend, newer_etcd, proxied_lab_backend
 from tests.support.backends.model import ModelBackend, State, model_backend
 from tests.support.binaries import beside_python
 from tests.support.faults.nodes import Cluster, Disks, ModelCluster
@@ -52,9 +51,6 @@ NAMESPACE = "user-cluster-1"
 FAILED = "kube-etcd-1"
 SURVIVORS = ("kube-etcd-0", "kube-etcd-2")
 SETTINGS = Settings()
-REAL = pytest.param("real", marks=pytest.mark.needs("kubernetes"))
-SIMULATED = pytest.param("simulated", marks=pytest.mark.needs("fallback"))
-"""The counterpart of `REAL`. It runs on machines without a real control plane, and in `make test-full`."""
 WITHIN = 480.0
 STOP_WITHIN = 180.0
 POLL = 0.05
@@ -374,7 +370,7 @@ async def product_in_lab(
 ) -> AsyncIterator[ProductHarness[LabBackend]]:
     """Start Temporal, a lab and a worker; `settings` are added to the worker's environment."""
     async with (
-        running_product(lab_backend(as_asked(options)), directory) as product,
+        running_product(lab_backend(options), directory) as product,
         product.with_worker(**settings),
     ):
         yield product
@@ -385,7 +381,7 @@ async def product_behind_proxy(
     directory: Path, options: LabOptions | None = None, *, database: Path | None = None, **settings: str
 ) -> AsyncIterator[ProductHarness[LabBackend]]:
     """Like `product_in_lab`, but the worker's requests pass the proxy, which can delay, fail or drop them."""
-    backend = proxied_lab_backend(as_asked(options or newer_etcd()), directory)
+    backend = proxied_lab_backend(options or newer_etcd(), directory)
     async with (
         running_product(backend, directory, database=database) as product,
         product.with_worker(**settings),

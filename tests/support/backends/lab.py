@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -27,12 +26,6 @@ class LabBackend(Backend):
         super().__init__(kube, lab.kubeconfig)
         self.lab = lab
         self.cluster = cluster
-
-
-def as_asked(options: LabOptions) -> LabOptions:
-    """Return the options with the control plane that REPLACE_ETCD_TEST_KUBERNETES selects, if it is set."""
-    asked = os.environ.get("REPLACE_ETCD_TEST_KUBERNETES")
-    return options.model_copy(update={"kubernetes": asked}) if asked else options
 
 
 def newer_etcd(**options: Any) -> LabOptions:

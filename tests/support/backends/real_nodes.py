@@ -21,7 +21,7 @@ from lab.fixture.user_cluster import spare_volume
 from lab.observe import is_ready
 from lab.options import LabOptions
 from lab.real_nodes.models import Reset
-from tests.support.backends.lab import LabBackend, as_asked, lab_backend
+from tests.support.backends.lab import LabBackend, lab_backend
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import running_product
 from tests.support.terminal import Terminal
@@ -293,7 +293,7 @@ async def real_nodes_backend(directory, **options):
     """Start a lab with real kubelets; `options` are fields of LabOptions, for example `spare_nodes=1`."""
     usual = {"nodes": "real", "etcd": etcd_of(), "pod_management": "Parallel"}
     chosen = LabOptions.model_validate(usual | options)
-    async with lab_backend(as_asked(chosen)) as connected:
+    async with lab_backend(chosen) as connected:
         yield RealNodesBackend(connected, chosen, directory)
 
 
