@@ -1,15 +1,18 @@
 """The cluster changes while a recovery holds or waits, and the recovery acts on what is true by then; on real etcd."""
 
 import itertools
+from contextlib import asynccontextmanager
 
 import pytest
 
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
+from tests.support.backends.lab import proxied_lab_backend
 from tests.support.diagnosing import diagnosed_when
 from tests.support.faults.proxy import Rule, on
+from tests.support.faults.workers import instrumented_worker
 from tests.support.members_left import ask
-from tests.support.product import product_behind_proxy
+from tests.support.product import running_product
 from tests.support.recovery import (
     KEPT,
     approve,
@@ -61,9 +64,18 @@ async def has_kept_data(product):
     return any(KEPT in path for path in await product.lab.files())
 
 
-def in_lab(directory):
-    settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(directory), "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
-    return product_behind_proxy(directory, LabOptions(pod_management="Parallel"), **settings)
+@asynccontextmanager
+async def in_lab(directory):
+    """Start the product with a worker whose requests name their step."""
+    backend = proxied_lab_backend(LabOptions(pod_management="Parallel"), directory)
+    async with running_product(backend, directory) as product:
+        settings = {"snapshot_dir": directory, "janitor_interval_seconds": 0, "failure_probe_seconds": 0}
+        worker = instrumented_worker(directory, "worker", product.proxy, product.temporal, **settings)
+        await worker.start()
+        try:
+            yield product
+        finally:
+            await worker.kill()
 
 
 async def test_quorum_that_returns_during_the_hold_keeps_its_writes(tmp_path):
@@ -110,6 +122,7 @@ async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outliv
             return (await handle.describe()).close_time is not None
 
         await until(has_ended, within=300)
+        assert (await handle.describe()).status.name == "TERMINATED"
         assert await all_serve(product, "old") != old_cluster
 
         undone = await recover(product, STATEFUL_SET, action="undo")
