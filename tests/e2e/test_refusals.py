@@ -54,7 +54,9 @@ EXPECTED = {
         "start elsewhere",
         "eviction under the budget",
     ),
-    *("other user clusters", "drain"),
+    *("other user clusters", "drain", "cause of the failure", "member add", "files that are not etcd's"),
+    *("end of the old pod", "creation of the new pod", "admission of the new pod", "volume of the new pod"),
+    *("scheduling of the new pod", "Secrets and ConfigMaps of the new pod", "start of the new pod"),
 }
 
 
