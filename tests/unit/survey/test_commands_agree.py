@@ -1,6 +1,6 @@
 """`discover`, `survey`, `doctor` and `plan` have one judgement of a StatefulSet, and name only its own product.
 
-Of `plan`, the checks of the objects run here. tests/e2e/test_commands_agree.py runs the whole commands.
+Of `plan`, the checks of the objects run here. tests/e2e/test_hosted_shapes.py runs the whole commands.
 """
 
 import copy
