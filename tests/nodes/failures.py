@@ -348,9 +348,8 @@ ON_A_NEW_CLUSTER = [
     ),
 ]
 IN_CI = [
-    Situation(
-        "corrupt-alarm", corrupt_alarm, says=(f"{FAILED} has a CORRUPT alarm",), group="CI", in_ci=True
-    ),
+    # On its own cluster: in the log of a member that has joined later, the same damage looks like a torn write.
+    Situation("corrupt-alarm", corrupt_alarm, says=(f"{FAILED} has a CORRUPT alarm",), in_ci=True),
     refused(
         "image-cannot-be-pulled",
         image_cannot_be_pulled,
