@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from aiohttp import web
+from temporalio.service import RPCError
 
 from replace_etcd.models import Input
 from replace_etcd.models.request import Choice, NodeDown, Resolution
@@ -139,15 +140,20 @@ class ScenarioRun(FaultyRun):
             self._asked.clear()
             await self._guarded()
             give_up = Way.HELD in self._scenario.ways or number > RETRIES
-            answers: list[tuple[str, Input]] = []
-            if self._scenario.ways & {Way.DEAD, Way.LOST}:
-                answers.append(
-                    ("confirm_node_down", NodeDown(by=SPEAKER, reason="it is off", out_of_service=True))
-                )
-            choice = Choice.ABANDON if give_up else Choice.RETRY
-            answers.append(("resolve", Resolution(choice=choice, by=SPEAKER)))
-            while not await self._said(answers):  # noqa: ASYNC110 - only the answer tells
+            resolution = Resolution(choice=Choice.ABANDON if give_up else Choice.RETRY, by=SPEAKER)
+            while not await self._said(await self._answers(resolution)):  # noqa: ASYNC110 - only the answer tells
                 await asyncio.sleep(POLL)
+
+    async def _answers(self, resolution: Resolution) -> list[tuple[str, Input]]:
+        """Return the answer to the open question. A `retry` must not overtake the confirmation that a node is off."""
+        if not self._scenario.ways & {Way.DEAD, Way.LOST}:
+            return [("resolve", resolution)]
+        choices: list[str] = []
+        with suppress(RPCError):  # the worker is killed, or the run has ended
+            choices = (await self._product.progress(self._handle)).choices
+        if "confirm_node_down" in choices:
+            return [("confirm_node_down", NodeDown(by=SPEAKER, reason="it is off", out_of_service=True))]
+        return [("resolve", resolution)] if choices else []
 
     async def _guarded(self) -> None:
         """Delay the answer to a hold: it ends the guard, which a fault must hit or the recording must include."""

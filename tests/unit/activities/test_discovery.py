@@ -39,8 +39,8 @@ async def discovered(
         for one in ALL:
             yield [one]
 
-    async def get(_: Any, name: str, __: str) -> Object | None:
-        allow(may_get)
+    async def get(_: Any, name: str, namespace: str | None = None) -> Object | None:
+        allow(may_get and namespace is not None)
         return next(one for one in ALL if one["metadata"]["name"] == name)
 
     tools: Any = SimpleNamespace(
