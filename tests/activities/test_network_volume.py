@@ -90,8 +90,13 @@ async def die_with_volume(harness: ActivityHarness, scratch: ScratchNamespace, k
     return elsewhere
 
 
-@carries_out("kubernetes.edits.out_of_service.way_to_detach")
-@pytest.mark.parametrize("who_taints", ["a person", "replace-etcd"])
+@pytest.mark.parametrize(
+    "who_taints",
+    [
+        pytest.param("a person", marks=carries_out("kubernetes.edits.out_of_service.way_to_detach")),
+        "replace-etcd",
+    ],
+)
 async def test_volume_leaves_a_dead_node_with_the_taint(
     harness: ActivityHarness,
     scratch: ScratchNamespace,

@@ -21,6 +21,10 @@ from tests.support import stateful_sets
 ALL = [stateful_sets.KUBECEPTION, stateful_sets.KAMAJI]
 
 
+def with_uid(stateful_set: Object) -> Object:
+    return stateful_set | {"metadata": stateful_set["metadata"] | {"uid": stateful_set["metadata"]["name"]}}
+
+
 async def discovered(
     user_cluster: str | None = None,
     *,
@@ -37,11 +41,11 @@ async def discovered(
     async def pages(_: Any, namespace: str | None = None) -> AsyncIterator[list[Object]]:
         allow(namespace in may_list)
         for one in ALL:
-            yield [one]
+            yield [with_uid(one)]
 
     async def get(_: Any, name: str, namespace: str | None = None) -> Object | None:
         allow(may_get and namespace is not None)
-        return next(one for one in ALL if one["metadata"]["name"] == name)
+        return next(with_uid(one) for one in ALL if one["metadata"]["name"] == name)
 
     tools: Any = SimpleNamespace(
         cluster=SimpleNamespace(now=lambda: datetime.now(UTC), pages=pages, get=get),
