@@ -207,15 +207,25 @@ class KubeClient:
                         raise ApiError(event["object"].get("code", 500), event["object"])
                     yield event["type"], event["object"]
 
+    async def list_and_watch(
+        self, resource: str, namespace: str = "", **selectors: str
+    ) -> AsyncIterator[tuple[str, Json]]:
+        """Yield every existing object as ADDED, and then each change.
+
+        A watch without a resourceVersion does the same, but may time out on etcd 3.5.1, which sends no progress.
+        """
+        found = await self.request("GET", path_of(resource, "", namespace), params=selectors)
+        for item in found["items"]:
+            yield "ADDED", item
+        version = found["metadata"]["resourceVersion"]
+        async for event in self.watch(resource, namespace, resourceVersion=version, **selectors):
+            yield event
+
     async def follow(self, resource: str, namespace: str, take: Callable[[str, Json], None]) -> None:
         """Pass every existing object and each change to a callback until cancelled; reconnect if the server is down."""
         while True:
             with suppress(ApiError, aiohttp.ClientError, TimeoutError):
-                found = await self.request("GET", path_of(resource, "", namespace))
-                for item in found["items"]:
-                    take("ADDED", item)
-                version = found["metadata"]["resourceVersion"]
-                async for kind, item in self.watch(resource, namespace, resourceVersion=version):
+                async for kind, item in self.list_and_watch(resource, namespace):
                     take(kind, item)
             await asyncio.sleep(RETRY)
 

@@ -24,6 +24,8 @@ from replace_etcd.record.template_guard import guarded_edit
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
 from tests.support.stored_record import give_to
 
+pytestmark = pytest.mark.tier("ci")
+
 ROLLING: Patch = [{"op": "replace", "path": "/spec/updateStrategy", "value": {"type": "RollingUpdate"}}]
 
 

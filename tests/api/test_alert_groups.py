@@ -18,6 +18,8 @@ from replace_etcd.models.request import ReplacementRequest
 from tests.support.api import Api, Apis, standing, working
 from tests.support.script import Script
 
+pytestmark = pytest.mark.tier("ci")
+
 ALERTS = "/v1/webhooks/alertmanager"
 
 

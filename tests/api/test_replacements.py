@@ -25,7 +25,8 @@ from tests.support.addresses import refused_address
 from tests.support.api import Api, Apis, standing, working
 from tests.support.audit_store import Run
 from tests.support.script import PLAN, REFUSING, Script
-from tests.support.tiers import some_of
+
+pytestmark = pytest.mark.tier("ci")
 
 
 async def test_a_start_is_accepted_and_followed_to_its_end(
@@ -159,7 +160,7 @@ async def runs_of(client: Client, user_cluster: str) -> int:
 class TestRepeatedStart:
     """The same key finds the same run."""
 
-    @pytest.mark.parametrize("how", some_of(["key", "incident"], "key"))
+    @pytest.mark.parametrize("how", ["key", "incident"])
     async def test_repeated_request_finds_the_run_after_its_end(
         self, client: Client, apis: Apis, script: Script, user_cluster: str, how: str
     ) -> None:
@@ -179,7 +180,7 @@ class TestRepeatedStart:
         other_body = await api.post("/v1/replacements", body | {"reason": "another"}, **headers)
         assert (other_body.status_code, other_body.json()["type"]) == (422, "urn:replace-etcd:key-reused")
 
-    @pytest.mark.parametrize("kind", some_of(["sqlite", "postgresql"], "sqlite"))
+    @pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
     async def test_concurrent_requests_to_two_processes_start_one_run(
         self, client: Client, apis: Apis, script: Script, user_cluster: str, kind: str
     ) -> None:
@@ -228,7 +229,7 @@ class TestRepeatedStart:
             second = await apis.one().post("/v1/replacements", body, **key)
         assert (second.status_code, second.json()["id"]) == (200, first.json()["id"])
 
-    @pytest.mark.parametrize("dry_run", some_of([True, False], True))
+    @pytest.mark.parametrize("dry_run", [True, False])
     async def test_a_start_without_an_answer_is_found_and_not_started_again(
         self,
         client: Client,

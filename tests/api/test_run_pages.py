@@ -17,10 +17,11 @@ from tests.support.api import standing, working
 from tests.support.script import REFUSING
 from tests.support.scripted_recovery import script_recovery
 from tests.support.site import DIAGNOSIS, Shown, awaiting_approval, script, signed_in, started
-from tests.support.tiers import some_of
 from tests.support.whole_node import has_failed, replacing
 
 __all__ = ["script"]
+
+pytestmark = pytest.mark.tier("ci")
 
 ENDED, HELD = {"running": False}, {"waiting_for": "resolve"}
 START = "Start the replacement"
@@ -126,7 +127,7 @@ async def test_other_site_cannot_press_a_button(client, api, script, user_cluste
     assert "frame-ancestors 'none'" in page.response.headers["content-security-policy"]
 
 
-@pytest.mark.parametrize("checked_by", some_of(["the API", "the workflow"], "the workflow"))
+@pytest.mark.parametrize("checked_by", ["the API", "the workflow"])
 async def test_stale_page_does_not_answer_a_newer_question(
     client, api, script, user_cluster, monkeypatch, checked_by
 ):
@@ -156,7 +157,6 @@ async def test_stale_page_does_not_answer_a_newer_question(
     assert (kinds.count(EventKind.REJECTED), kinds.count(EventKind.RESOLVED)) == (1, 2)
 
 
-@pytest.mark.tier("ci")
 async def test_running_run_shows_its_progress_and_can_be_aborted(client, api, script, user_cluster):
     script.block("drain_node", saying="2 pods are left")
     async with working(client, script):
@@ -173,7 +173,6 @@ async def test_running_run_shows_its_progress_and_can_be_aborted(client, api, sc
         assert "by ann: wrong cluster" in (await standing(api, id_of(path), outcome="cancelled"))["reason"]
 
 
-@pytest.mark.tier("ci")
 async def test_machine_is_confirmed_to_be_off(client, api, script, user_cluster):
     script.plans(node_ready=False, node_lease="then", volume_can_move=True)
     async with working(client, script):
@@ -189,7 +188,6 @@ async def test_machine_is_confirmed_to_be_off(client, api, script, user_cluster)
     assert said == {"by": "bob", "reason": "unplugged", "out_of_service": True}
 
 
-@pytest.mark.tier("ci")
 async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client, api, script, user_cluster):
     async with working(client, script):
         plan = await started(api, user_cluster, ENDED, dry_run=True, incident="INC-77", new_volume=True)
@@ -236,7 +234,6 @@ async def test_refused_plan_shows_the_remedy_and_starts_nothing(client, api, scr
     assert (await ann.http.post(f"{path}/start", data=page.buttons["Sign out"].fields)).status_code == 409
 
 
-@pytest.mark.tier("ci")
 async def test_recovery_is_approved_with_the_typed_name(client, api, script, user_cluster):
     script_recovery(script)
     async with working(client, script):
@@ -259,7 +256,6 @@ async def test_recovery_is_approved_with_the_typed_name(client, api, script, use
         await standing(api, id_of(path), outcome="recovered")
 
 
-@pytest.mark.tier("ci")
 async def test_whole_node_is_listed_and_approved_by_a_second_person(client, apis, api, script, user_cluster):
     has_failed(script, f"{user_cluster}-a", f"{user_cluster}-b")
     script.block("drain_node")
@@ -289,7 +285,6 @@ async def test_whole_node_is_listed_and_approved_by_a_second_person(client, apis
         assert "2 replaced" in (await bob.sees(path, "Ended")).text
 
 
-@pytest.mark.tier("ci")
 async def test_text_of_people_and_logs_stays_text(client, api, script, user_cluster):
     warning = Check(
         name=EVIL, verdict=Verdict.WARN, evidence=EVIL, way_out=f"{EVIL}: {EVIL}", commands=[EVIL]

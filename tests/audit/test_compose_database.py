@@ -13,6 +13,8 @@ from sqlalchemy.exc import OperationalError
 from replace_etcd.audit.schema import engine_of
 from tests.support import postgres
 
+pytestmark = pytest.mark.tier("ci")
+
 ROOT = Path(__file__).parents[2]
 SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]
 PASSWORDS = {f"AUDIT_{role}_PASSWORD": f"{role}: it's 100% @home/#1" for role in ("OWNER", "WORKER", "API")}

@@ -10,6 +10,8 @@ from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 from tests.support.audit_store import BEGAN, Run
 
+pytestmark = pytest.mark.tier("ci")
+
 MANY = 2000
 COPIES = """
 WITH RECURSIVE copy(number) AS (SELECT 1 UNION ALL SELECT number + 1 FROM copy WHERE number < :many)

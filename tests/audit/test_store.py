@@ -20,7 +20,8 @@ from replace_etcd.models.result import Outcome
 from tests.support import postgres
 from tests.support.addresses import refused_address
 from tests.support.audit_store import BEGAN, Run
-from tests.support.tiers import some_of
+
+pytestmark = pytest.mark.tier("ci")
 
 
 def test_repeated_event_is_stored_once(store: AuditStore) -> None:
@@ -132,7 +133,7 @@ TAMPERED: dict[str, tuple[str, str]] = {
 }
 
 
-@pytest.mark.parametrize("url", some_of(["sqlite", "postgresql"], "sqlite"), indirect=True)
+@pytest.mark.parametrize("url", ["sqlite", "postgresql"], indirect=True)
 @pytest.mark.parametrize("change", list(TAMPERED))
 def test_verify_detects_every_kind_of_tampering(store: AuditStore, url: str, change: str) -> None:
     for name in "abc":

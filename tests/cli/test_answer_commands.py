@@ -20,6 +20,8 @@ from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, TARGET, Script
 from tests.support.terminal import Terminal, working
 
+pytestmark = pytest.mark.tier("ci")
+
 NODE_DOWN = PLAN.model_copy(
     update={"target": TARGET.model_copy(update={"node_ready": False, "volume_can_move": True})}
 )

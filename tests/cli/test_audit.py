@@ -19,6 +19,8 @@ from replace_etcd.models.result import Outcome
 from tests.support.audit_histories import write_history
 from tests.support.audit_store import Run
 
+pytestmark = pytest.mark.tier("ci")
+
 Audit = Callable[..., Result]
 
 

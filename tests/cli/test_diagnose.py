@@ -17,6 +17,8 @@ from tests.support.backends.model import model_backend
 from tests.support.diagnosing import diagnose
 from tests.support.faults.nodes import ModelCluster
 
+pytestmark = pytest.mark.tier("ci")
+
 PASSWORD = "hunter2-in-the-kubeconfig"
 
 
@@ -30,7 +32,6 @@ async def surveyed(backend):
     return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None)).result
 
 
-@pytest.mark.tier("ci")
 async def test_a_fleet(backend, monkeypatch, capsys):
     monkeypatch.setattr(all_etcds, "FEW_ETCDS", 1)
     assert exit_code(await surveyed(backend)) == 3

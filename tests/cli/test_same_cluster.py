@@ -57,6 +57,8 @@ from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 
+pytestmark = pytest.mark.tier("ci")
+
 PLUGIN = "import sys; from replace_etcd.cli.app import kubectl_main; del sys.argv[1:3]; kubectl_main()"
 BERLIN = ClusterIdentity(name="berlin", server="https://berlin.example")
 IN_BERLIN = "in    cluster berlin at https://berlin.example"
@@ -130,7 +132,6 @@ async def ann(tmp_path, clusters, server, script):
 
 
 @pytest.mark.usefixtures("etcds")
-@pytest.mark.tier("ci")
 @pytest.mark.timeout(600)
 async def test_every_command_refuses_the_worker_of_another_cluster(
     client, script, clusters, ann, user_cluster
@@ -158,7 +159,6 @@ async def test_every_command_refuses_the_worker_of_another_cluster(
         await ann.runs("decline", user_cluster, "--kubeconfig", str(clusters[0]), KUBECONFIG=other)
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.usefixtures("etcds")
 async def test_every_way_to_name_the_temporal_and_the_context_is_compared(
     client, server, script, clusters, ann, user_cluster
@@ -237,7 +237,6 @@ async def test_clusters_that_cannot_be_compared_are_not_taken_for_the_same(
         assert "at https://127.0.0.1:1 cannot be read" in await refusal(tmp_path / "down")
 
 
-@pytest.mark.tier("ci")
 async def test_with_an_old_worker_reading_warns_and_the_printed_command_starts(
     client, script, ann, terminal, user_cluster
 ):
@@ -275,7 +274,6 @@ async def test_in_a_terminal_nothing_is_changed_before_the_answer(
     assert "remove_member" in script.calls
 
 
-@pytest.mark.tier("ci")
 async def test_yes_and_scripts_are_not_asked(client, script, clusters, ann, user_cluster):
     async with worker_in(clusters[0], client, script):
         with_yes = await (await ann.begins("start", user_cluster, "--yes", terminal=True)).ends(0)
@@ -292,7 +290,6 @@ async def test_yes_and_scripts_are_not_asked(client, script, clusters, ann, user
         await ann.runs("decline", user_cluster)
 
 
-@pytest.mark.tier("ci")
 async def test_a_node_and_a_recovery_name_their_cluster_and_ask(client, script, clusters, ann, user_cluster):
     node = f"node-{uuid.uuid4().hex[:8]}"
     plan = PLAN.model_copy(update={"target": PLAN.target.model_copy(update={"node": node})})

@@ -20,6 +20,8 @@ from tests.support.script import PLAN, REFUSING, Script
 from tests.support.terminal import Answer, Terminal, an_older_worker, working
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.tier("ci")
+
 
 class Caller:
     """Runs `replace-etcd start` for kube-etcd-1 of one user cluster."""

@@ -28,7 +28,8 @@ from tests.compatibility.kept import (
     patch_ids,
 )
 from tests.compatibility.names import changes
-from tests.support.tiers import some_of
+
+pytestmark = pytest.mark.tier("ci")
 
 WORKFLOWS = {
     "ReplaceEtcdReplica": "workflows.replace_etcd_replica",
@@ -205,7 +206,7 @@ def test_there_is_a_history_of_every_released_patch_id(histories, release):
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # by a run that was terminated
-@pytest.mark.parametrize("release", some_of(RELEASES, RELEASES[-1]))
+@pytest.mark.parametrize("release", RELEASES)
 async def test_each_history_replays_in_the_sandbox_with_the_same_inputs_and_result(histories, release, codec):
     names, wrong = [*histories[release]], {}
     async for history, error, replay in replayed(histories[release].values(), codec):

@@ -30,6 +30,8 @@ from tests.support.scripted_worker import script, scripted
 
 __all__ = ["script", "scripted"]
 
+pytestmark = pytest.mark.tier("ci")
+
 FENCE = Fence(
     workflow_id="w", first_run_id="1", run_id="1", generation=1, phase=Phase.DRAINING, heir_of=["0"]
 )

@@ -24,7 +24,7 @@ from tests.support.lab.kubectl import KubectlError
 from tests.support.product import product_in_lab, replaced
 from tests.support.way_out import carries_out, paste
 
-pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 QUESTIONS = {"endpoint status", "endpoint hashkv", "member list", "alarm list"}
 QUOTA = 4 * 2**20
 
@@ -119,7 +119,6 @@ async def fill_with_live_data(own):
         await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
     "release",

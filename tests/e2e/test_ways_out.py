@@ -24,7 +24,7 @@ from tests.support.waiting import until
 from tests.support.way_out import carries_out, carry_out, check_of, paste
 from tests.support.way_out_table import HELD_BACK, ON_DELETE, Row, RowContext, judged_context, run_rows
 
-pytestmark = [pytest.mark.needs("kubectl", "namespaces"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl", "namespaces"), pytest.mark.timeout(600)]
 
 STATE = "ETCD_INITIAL_CLUSTER_STATE"
 FLAG = "flag --initial-cluster-state"
@@ -339,7 +339,6 @@ async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path):
         await run_rows(context, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
 
 
-@pytest.mark.tier("ci")
 @carries_out(NEW_CLAIM.way_out, "preflight.members.failed_member._has_peer_url")
 async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_hand(tmp_path):
     """For the second remedy, the template names no peer URL, and those of the survivors follow no common pattern."""
@@ -361,7 +360,6 @@ async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_ha
         assert check_of(await context.harness.plan(), "exactly one failed member").verdict is Verdict.OK
 
 
-@pytest.mark.tier("ci")
 @carries_out("preflight.members.survivors.check_statuses")
 async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path):
     """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""

@@ -12,6 +12,8 @@ import pytest
 from lab.runner import isolation
 from tests.support.documents import ROOT
 
+pytestmark = pytest.mark.tier("ci")
+
 DNS, HTTPS, TRACES, AUDIT, API_SERVER, TEMPORAL = 53, 443, 4318, 5432, 6443, 7233
 PROBES = API = 8080
 METRICS = 9090

@@ -17,6 +17,8 @@ from tests.support.encryption import line
 from tests.support.script import Script
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 
+pytestmark = pytest.mark.tier("ci")
+
 WORKFLOW = {"workflows": [ReplaceEtcdReplica], "workflow_runner": UnsandboxedWorkflowRunner()}
 
 

@@ -23,6 +23,8 @@ from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
 from tests.support.audit_histories import exported_histories
 from tests.support.encryption import encrypting, line
 
+pytestmark = pytest.mark.tier("ci")
+
 QUEUE = "encrypted"
 LONGEST_ID = "k" * 32
 SECRET = "the-disk-of-ann"

@@ -28,6 +28,8 @@ from tests.support.monitoring import named_metrics
 from tests.support.script import VOTERS, Script
 from tests.support.scripted_worker import running_script
 
+pytestmark = pytest.mark.tier("ci")
+
 ONE_FAILED = SurveyedEtcd(
     namespace="user-cluster-1",
     name="kube-etcd",

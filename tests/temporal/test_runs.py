@@ -16,6 +16,8 @@ from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support.resets import FIRST_TASK, reset_to
 from tests.temporal.conftest import QUEUE, Restoring, Temporal, Waiting, WaitingNode
 
+pytestmark = pytest.mark.tier("ci")
+
 Run = WorkflowHandle[Waiting, None]
 
 

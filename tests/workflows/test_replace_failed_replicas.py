@@ -22,6 +22,8 @@ from tests.support.script import PLAN, REFUSING, TARGET
 from tests.support.whole_node import etcd, has_failed, replacing
 from workflows import replace_failed_replicas
 
+pytestmark = pytest.mark.tier("ci")
+
 OFF = {"node_ready": False, "node_lease": "then"}
 
 
@@ -315,7 +317,6 @@ async def test_a_node_is_confirmed_to_be_off_once_for_all_replacements(whole, vo
     assert (await run.result()).outcome is Outcome.REPLACED
 
 
-@pytest.mark.tier("ci")
 async def test_a_long_history_is_continued_by_a_new_one(whole, monkeypatch):
     """None reaches 10,000 events: past the limit, only the replacements that are running add some."""
     limit, most_at_once = replace_failed_replicas.MAX_HISTORY_EVENTS, 100

@@ -29,7 +29,7 @@ from tests.support.resets import FIRST_TASK, reset_to, tasks_that_scheduled
 from tests.support.script import PLAN, Script
 from tests.support.scripted_worker import ScriptedWorker, running_script
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.asyncio(loop_scope="module")]
 Handle = WorkflowHandle[Any, Any]
 GUARD = "stand_guard"
 WITHIN = 90.0
@@ -80,7 +80,6 @@ async def forgetful(client: Client, script: Script) -> AsyncIterator[ScriptedWor
         yield scripted
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("fails", [False, True])
 @pytest.mark.parametrize("answer", ANSWERS)
 async def test_an_answer_that_comes_right_after_the_end_of_a_delivery_replays(

@@ -61,7 +61,7 @@ class Kubelet:
 
     async def _run(self) -> None:
         while True:
-            async for kind, pod in self._client.watch("pods", self._namespace):
+            async for kind, pod in self._client.list_and_watch("pods", self._namespace):
                 if kind != "DELETED" and pod["spec"].get("nodeName"):
                     async with self._one_at_a_time:
                         await self._look_at(pod)

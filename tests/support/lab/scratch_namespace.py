@@ -166,7 +166,7 @@ class ScratchNamespace:
         last: Json = {}
         try:
             async with asyncio.timeout(within):
-                async for kind, obj in self.client.watch(
+                async for kind, obj in self.client.list_and_watch(
                     resource, where, fieldSelector=f"metadata.name={name}"
                 ):
                     last = obj
@@ -202,7 +202,7 @@ class ScratchNamespace:
         pods: dict[str, Json] = {}
         try:
             async with asyncio.timeout(within):
-                async for kind, pod in self.client.watch("pods", self.namespace):
+                async for kind, pod in self.client.list_and_watch("pods", self.namespace):
                     name = pod["metadata"]["name"]
                     if kind == "DELETED":
                         pods.pop(name, None)
@@ -248,7 +248,9 @@ class ScratchNamespace:
         """Wait for an event about an object."""
         selector = f"involvedObject.name={about}"
         async with asyncio.timeout(PATIENCE):
-            async for _, event in self.client.watch("events", self.namespace, fieldSelector=selector):
+            async for _, event in self.client.list_and_watch(
+                "events", self.namespace, fieldSelector=selector
+            ):
                 if event["reason"] == reason:
                     return event
         raise AssertionError(f"no event {reason}")

@@ -33,6 +33,7 @@ def test_runs_another_command():
 """
 
 
+@pytest.mark.tier("ci")
 def test_a_run_of_passing_tests_fails_for_what_did_not_run(tmp_path):
     (tmp_path / "test_remedies.py").write_text(REMEDIES)
     run = subprocess.run(
