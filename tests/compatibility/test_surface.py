@@ -12,6 +12,8 @@ from tests.compatibility.kept import RELEASES, SURFACE
 from tests.compatibility.names import incompatible
 from tests.support.documents import page
 
+pytestmark = pytest.mark.tier("ci")
+
 RELEASED = {
     release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
     for release in RELEASES

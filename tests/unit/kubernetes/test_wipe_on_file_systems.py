@@ -18,7 +18,7 @@ from replace_etcd.preflight.storage.volume import WIPE as TRIAL
 from tests.support.script import TARGET
 from tests.support.volumes import AS_USER, MEMBER, WITHOUT_CAPABILITIES, private_volume
 
-pytestmark = pytest.mark.needs("mounts")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("mounts")]
 
 POD = {"metadata": {"name": "etcd-utility-1", "uid": "uid"}}
 KEEPING = TARGET.model_copy(update={"keeps_old_data": True})
