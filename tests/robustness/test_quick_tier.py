@@ -16,10 +16,8 @@ from tests.robustness.cells import Way
 from tests.robustness.matrix import RECORDED_WITHIN
 
 WITHIN = 2100
-pytestmark = [
-    pytest.mark.tier("ci"),
-    pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60),
-]  # the first test runs all
+"""Seconds for all cells, which the first test runs."""
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60)]
 
 
 @pytest.fixture(scope="module")
