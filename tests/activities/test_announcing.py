@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
+import pytest
+
 from activities.replacement_record import RecordActivities
 from activities.template_guard import GuardActivities
 from replace_etcd.cluster import EVENT, AdminCluster, Kind, Object
@@ -14,6 +16,8 @@ from replace_etcd.models.steps import ClosingInput, HoldInput, StepInput
 from replace_etcd.record import events
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
+
+pytestmark = pytest.mark.tier("ci")
 
 
 async def told(harness: ActivityHarness, number: int) -> list[Object]:

@@ -18,6 +18,8 @@ from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult, Unco
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
+pytestmark = pytest.mark.tier("ci")
+
 SILENT_SINCE = "2026-01-01T00:00:00.000000Z"
 LATER = "2026-01-01T00:00:10.000000Z"
 

@@ -15,6 +15,8 @@ from replace_etcd.record.fence import fenced
 from tests.support.activity_harness import SETTINGS, now
 from tests.support.stored_record import is_cordoned, read, write
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def undisturbed(harness, kind=StepInput, **changes):
     input = harness.input(kind, Phase.DRAINING)

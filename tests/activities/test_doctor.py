@@ -21,6 +21,8 @@ from tests.support.stateful_sets import KUBECEPTION
 
 __all__ = ["worker"]
 
+pytestmark = pytest.mark.tier("ci")
+
 
 async def diagnosed(
     harness: ActivityHarness, cluster: AdminCluster, user_cluster: str | None, **settings: object

@@ -16,6 +16,8 @@ from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, is_going, pod_spec
 
+pytestmark = pytest.mark.tier("ci")
+
 
 async def of_deployment(scratch: ScratchNamespace, name: str, revision: str) -> Object:
     """Return the metadata of a pod of a Deployment's ReplicaSet."""

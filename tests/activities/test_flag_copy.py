@@ -24,6 +24,8 @@ from replace_etcd.record.template_guard import guarded_edit
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 from tests.support.records import record
 
+pytestmark = pytest.mark.tier("ci")
+
 STATE, ORIGINAL, COPY = "ETCD_INITIAL_CLUSTER_STATE", "etcd-options", "kube-etcd-replacement-options"
 CONTAINER = "/spec/template/spec/containers/0"
 FLAG = FlagPlace(

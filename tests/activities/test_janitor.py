@@ -41,6 +41,8 @@ from tests.support.waiting import until
 
 __all__ = ["worker"]
 
+pytestmark = pytest.mark.tier("ci")
+
 LONG_AGO = timedelta(days=2)
 I = TypeVar("I", bound=BaseModel)  # noqa: E741 - an input
 R = TypeVar("R")

@@ -24,6 +24,8 @@ from replace_etcd.models.steps import BudgetInput, NewMemberInput, StepInput
 from tests.support import stored_record
 from tests.support.activity_harness import ActivityHarness
 
+pytestmark = pytest.mark.tier("ci")
+
 SURVIVORS = [
     Member(id=i, name=f"kube-etcd-{n}", peer_urls=[f"https://e-{n}:2380"]) for n, i in ((0, "a0"), (2, "c2"))
 ]

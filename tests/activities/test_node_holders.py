@@ -39,6 +39,8 @@ from tests.support.waiting import until
 from tests.support.way_out import carries_out, paste
 
 __all__ = ["worker"]
+
+pytestmark = pytest.mark.tier("ci")
 Event = Callable[[ActivityHarness], Awaitable[None]]
 
 
@@ -236,7 +238,6 @@ async def test_deleted_namespace_is_seen_without_any_right_in_it(
     assert await is_gone()
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.needs("kubectl")
 @carries_out("preflight.node_holders._way_to_release")
 async def test_person_releases_a_holder_whose_state_is_unknown(

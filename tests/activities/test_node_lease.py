@@ -20,6 +20,8 @@ from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.stored_record import give_to
 
+pytestmark = pytest.mark.tier("ci")
+
 
 async def holder(harness: ActivityHarness) -> str:
     return exclusive_holder(await harness.cluster.get(NODE, harness.target.node))

@@ -12,6 +12,8 @@ from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetDeletionInput, BudgetInput, StepInput
 from tests.support.activity_harness import ActivityHarness
 
+pytestmark = pytest.mark.tier("ci")
+
 ORIGINAL = {
     "apiVersion": "policy/v1",
     "kind": "PodDisruptionBudget",

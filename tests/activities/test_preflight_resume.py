@@ -10,6 +10,8 @@ from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.state import Findings, PreflightState
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.parametrize(
     "changes",

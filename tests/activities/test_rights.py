@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
+import pytest
+
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
@@ -28,6 +30,8 @@ from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.limited_worker import grant, worker
 
 __all__ = ["worker"]
+
+pytestmark = pytest.mark.tier("ci")
 
 LEFT_OUT = ("persistentvolumes", "leases", "onpremuserclusters")
 IN_ARGUMENTS = FlagPlace(pointer="", original="", existing="")

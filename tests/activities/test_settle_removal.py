@@ -10,6 +10,8 @@ from replace_etcd.models.steps import StepInput
 from tests.support.activity_harness import ActivityHarness
 from tests.support.stored_record import read, write
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.parametrize("follows_earlier_removal", [False, True])
 @pytest.mark.parametrize("furthest", [Phase.REMOVING, Phase.REJOINING])

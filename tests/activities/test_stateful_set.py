@@ -20,6 +20,8 @@ from replace_etcd.models.steps import StepInput
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
+pytestmark = pytest.mark.tier("ci")
+
 NEW, EXISTING = "--initial-cluster-state=new", "--initial-cluster-state=existing"
 
 

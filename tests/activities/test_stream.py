@@ -15,6 +15,8 @@ from tests.support.lab.scratch_namespace import ScratchNamespace
 
 __all__ = ["node"]
 
+pytestmark = pytest.mark.tier("ci")
+
 
 class Got:
     """A sink that keeps what it is given."""

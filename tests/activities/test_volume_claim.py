@@ -13,6 +13,8 @@ from replace_etcd.models.target import ReplacementTarget
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
+pytestmark = pytest.mark.tier("ci")
+
 POLICY = "/spec/persistentVolumeReclaimPolicy"
 
 

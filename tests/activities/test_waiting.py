@@ -15,6 +15,8 @@ from replace_etcd.models.steps import NewMemberInput
 from tests.support.activity_harness import ActivityHarness
 from tests.support.scripted_etcd import status_of
 
+pytestmark = pytest.mark.tier("ci")
+
 
 async def test_served_writes_are_no_progress_while_the_pod_is_not_ready(
     harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
