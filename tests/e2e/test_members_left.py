@@ -8,10 +8,12 @@ from temporalio.client import WorkflowFailureError
 
 from lab.binaries import etcd_assets
 from lab.options import LabOptions
+from replace_etcd.cli.exits import Exit
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
+from replace_etcd.temporal.replacements import newest_run
 from tests.support.backends.lab import lab_backend
 from tests.support.members_left import all_vote, ask, leave, listed, undisturbed
 from tests.support.product import NAMESPACE, WITHIN, product_in_lab, running_product, until
@@ -49,13 +51,15 @@ async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_ru
         plan = (await product.result(await product.start(dry_run=True))).plan
         (command,) = check_of(plan, "members that have left").commands
         assert plan.diagnosis.way_out.commands == [command]
-        code, *said = await product.run_cli(*shlex.split(command)[1:], "--confirm", "kube-etcd")
-        assert code == 0, said
+        recovering = asyncio.create_task(product.run_cli(*shlex.split(command)[1:], "--confirm", "kube-etcd"))
+        await until(lambda: newest_run(product.client, f"recover-etcd.{NAMESPACE}"))
         handle = product.client.get_workflow_handle(
             f"recover-etcd.{NAMESPACE}", result_type=ReplacementResult
         )
         await product.until_step_done(handle, "promote_learner")
         await handle.terminate()
+        code, *said = await recovering
+        assert code == Exit.INCOMPLETE, said
         await product.replace_worker()
         result = await recover(product, "kube-etcd")
         await all_vote(product, result)

@@ -3,10 +3,12 @@
 import re
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from datetime import timedelta
 
 import temporalio.client
 from temporalio import activity
 from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, Interceptor
 
 from replace_etcd.errors import ClusterError
@@ -15,6 +17,8 @@ from worker import working
 
 CHANGES_DATA = ("mv ", 'rm -rf "$work')
 CHANGES_MEMBERS = re.compile(r"member (add|remove|promote) \S+")
+RETRY_DELAY = timedelta(milliseconds=100)
+"""A step with a dozen changes would otherwise spend minutes in the back-off between its attempts."""
 
 
 class LosingAnswers:
@@ -60,10 +64,16 @@ class RepeatingSteps(temporalio.client.Interceptor, Interceptor):
 
         class Losing(ActivityInboundInterceptor):
             async def execute_activity(self, input):
-                result, info = await super().execute_activity(input), activity.info()
-                if (key := (info.workflow_run_id, info.activity_id)) not in repeated:
-                    repeated.add(key)
-                    raise ClusterError(500, "InternalError", "the result is lost")
+                try:
+                    result, info = await super().execute_activity(input), activity.info()
+                    if (key := (info.workflow_run_id, info.activity_id)) not in repeated:
+                        repeated.add(key)
+                        raise ClusterError(500, "InternalError", "the result is lost")
+                except ClusterError as error:
+                    if "is lost" not in str(error):
+                        raise
+                    kind = type(error).__name__
+                    raise ApplicationError(str(error), type=kind, next_retry_delay=RETRY_DELAY) from None
                 return result
 
         return Losing(next)
