@@ -2,6 +2,7 @@
 
 from replace_etcd.kubernetes.cluster_identity import identify
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
+from replace_etcd.preflight.template import describe
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
 from replace_etcd.toolbox import Toolbox
@@ -19,7 +20,7 @@ class DiscoveryActivities:
     @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def discover_etcd(self, request: DiscoveryRequest) -> DiscoveryResult:
         """List the etcd StatefulSets, and report where the worker lacks the permission to search."""
-        found, not_seen = await find_etcds(self._tools, request.user_cluster)
+        found, not_seen = await find_etcds(self._tools, request.user_cluster, describe)
         if len(found) > MOST:
             not_seen.append(f"{len(found) - MOST} more are not listed: name a namespace with --user-cluster")
         cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)

@@ -1,18 +1,22 @@
 """The read-only activity of `doctor`: checks the worker's admin cluster, permissions, settings and access to etcd."""
 
+import asyncio
 import os
 from contextlib import suppress
 from dataclasses import replace
 from importlib.metadata import PackageNotFoundError, version
 
 from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.observation.lookup import find_stateful_set
+from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
@@ -23,20 +27,22 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     with_names,
 )
+from replace_etcd.preflight.members.cause import warn_of_unread_logs
+from replace_etcd.preflight.members.survivors import warn_of_etcd_version
 from replace_etcd.preflight.node_holders import report_all_node_holders
 from replace_etcd.preflight.objects import check_manifest
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.budget import check_budget, find_budget
-from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
+from replace_etcd.preflight.template import judge, manifest_state
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import FIRST, step
-from replace_etcd.survey.hosted_etcds import judge, manifest_state
-from replace_etcd.survey.one_etcd import check_health
 from replace_etcd.toolbox import Toolbox
 
 SEE_PLAN = "`replace-etcd plan` has the remedy"
+MEMBERS_SECONDS = 20.0
+"""The time limit for the members. The other checks need the rest of the activity's timeout."""
 
 
 class DoctorActivities:
@@ -174,6 +180,23 @@ class DoctorActivities:
         if state.findings.may_go_on:
             await check_budget(replace(state, findings=findings))
         return findings.checks
+
+
+async def check_health(tools: Toolbox, stateful_set: Object, findings: Findings) -> None:
+    """Report the members' health. A failed member is only a warning, because the worker itself is not at fault."""
+    try:
+        async with asyncio.timeout(MEMBERS_SECONDS):
+            observed = await observe(tools, await read_objects(tools, stateful_set))
+    except TimeoutError:
+        findings.warn("members", f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s", SEE_PLAN)
+        return
+    warn_of_etcd_version(observed.statuses.values(), findings)
+    diagnosis = assess(observed)
+    if diagnosis.is_healthy or diagnosis.next is None:
+        findings.ok("members", diagnosis.summary)
+        return
+    findings.warn("members", diagnosis.summary, diagnosis.next.way_out)
+    warn_of_unread_logs(observed.members, findings)
 
 
 def _summary(state: PreflightState, etcd: HostedEtcd | None) -> Check:

@@ -2,6 +2,7 @@
 
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.survey import SurveyRequest, SurveyResult
+from replace_etcd.preflight.template import describe
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.all_etcds import examine_all
 from replace_etcd.survey.conclusions import matches_filters, truncate_to_payload, urgency_key
@@ -19,7 +20,7 @@ class SurveyActivities:
     @step(attempt=45, total=70, priority=FIRST, only_reads=True)
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:
         """List the etcd clusters that match the request's filters, with their health, the most endangered first."""
-        found = await examine_all(self._tools, request.user_cluster)
+        found = await examine_all(self._tools, request.user_cluster, describe)
         etcds, not_seen = [each.surveyed for each in found.etcds], [*found.not_seen, *found.not_read]
         wanted = sorted((each for each in etcds if matches_filters(each, request)), key=urgency_key)
         listed = truncate_to_payload(wanted)

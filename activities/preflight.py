@@ -10,21 +10,21 @@ from temporalio import activity
 
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.rights import check_rights
 from replace_etcd.preflight.credentials.root_identity import choose_client_endpoint
-from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
+from replace_etcd.preflight.etcd import check_etcd
+from replace_etcd.preflight.members.cause import check_silence
+from replace_etcd.preflight.members.survivors import check_survivors
 from replace_etcd.preflight.node import check_node
 from replace_etcd.preflight.objects import check_admin_cluster, check_objects
-from replace_etcd.preflight.plan import TRIES, plan_of, run_checks, summary, target_of
+from replace_etcd.preflight.plan import TRIES, plan_of, run_checks, target_of
 from replace_etcd.preflight.pods.admission import admit_pods
 from replace_etcd.preflight.read_once import read_once
-from replace_etcd.preflight.state import (
-    Findings,
-    PreflightState,
-)
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.new_member import check_new_member
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from replace_etcd.preflight.trial import (
@@ -71,7 +71,7 @@ class PreflightActivities:
         target = None if findings.refused else target
         cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
         plan = plan_of(state, target).model_copy(update={"cluster": cluster})
-        return PreflightResult(plan=plan, note=summary(findings.checks))
+        return PreflightResult(plan=plan, note=findings.summary)
 
 
 async def _check_the_rest(state: PreflightState) -> ReplacementTarget | None:

@@ -3,6 +3,7 @@
 from contextlib import AsyncExitStack, suppress
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
+from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
@@ -13,14 +14,13 @@ from replace_etcd.kubernetes.edits import departed_pods
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, would_restart
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
 from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, TargetUpdated
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.root_identity import ASK_FOR_SECRET
-from replace_etcd.preflight.members.examination import state_of
-from replace_etcd.preflight.state import Findings
+from replace_etcd.observation.observe import read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.addition import (
@@ -96,9 +96,8 @@ class RecoveryDepartedActivities:
             health = await read_health(self._etcd, target, addition.voters, listed_by=addition.voters)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
                 raise NotYet("; ".join(problems))
-            state = await state_of(tools, await read_stateful_set(tools, target))
-            state.findings, state.etcdctl = findings, target.etcdctl
-            target = await check_learners(state, target, health)
+            objects = await read_objects(tools, await read_stateful_set(tools, target))
+            target = await check_learners(tools, objects, findings, target, health)
         return TargetUpdated(
             target=target, checks=findings.checks, note=f"the voters are at revision {revision}"
         )

@@ -11,8 +11,6 @@ from functools import partial
 from temporalio import activity
 
 from replace_etcd.cluster import POD, Object
-from replace_etcd.diagnosis.collect import collect_member, now_of
-from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import why_not_started
 from replace_etcd.diagnosis.process import why_silent
@@ -43,6 +41,8 @@ from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, Verified
 from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.observation.replica import collect_member, now_of
+from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery import first_log, for_recovery
 from replace_etcd.recovery.addition import addition_of

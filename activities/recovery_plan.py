@@ -1,43 +1,35 @@
 """The first step of a recovery: checks what Kubernetes and the members show, and changes nothing."""
 
-import asyncio
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from temporalio import activity
 
 from replace_etcd.cluster import CONFIG_MAP, Object
-from replace_etcd.diagnosis.evidence import Evidence
-from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.scaled_down import claims_without_replica, way_to_scale_back
-from replace_etcd.etcd.quorum import quorum
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import Problem
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
-from replace_etcd.models.plan import Plan, Resume
+from replace_etcd.models.plan import Findings, Plan, Resume
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.examination import WaitLimits, examine, state_of
-from replace_etcd.preflight.plan import summary
-from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
+from replace_etcd.observation.lookup import find_stateful_set
+from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
+from replace_etcd.observation.replica import with_unused_volumes
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.addition import plan_addition
-from replace_etcd.recovery.answers import ANSWER_SECONDS
-from replace_etcd.recovery.findings import HAS_QUORUM, NEEDED, differs_from
+from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.step import step
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
-UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
-TRIES, ELECTION_SECONDS = 3, 2.0
-LASTING = (Cause.IMAGE, Cause.CONFIGURATION)
-"""The causes for which a member would not start on restored data either."""
+LIMITS = replace(BRIEFLY, slow_answer=0.0, election=4.0)
 
 
 class RecoveryPlanActivities:
@@ -56,7 +48,7 @@ class RecoveryPlanActivities:
             plan = await self._plan(request, findings)
         cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
         plan = (plan or _plan()).model_copy(update={"checks": findings.checks, "cluster": cluster})
-        return PreflightResult(plan=plan, note=summary(findings.checks))
+        return PreflightResult(plan=plan, note=findings.summary)
 
     async def _plan(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
         tools, namespace = self._tools, request.user_cluster
@@ -71,26 +63,16 @@ class RecoveryPlanActivities:
             )
             return None
         is_replacing = await self._check_replacement(namespace, findings)
-        state = await state_of(
-            tools, found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
-        )
-        state.findings = findings
-        state.request = state.request.model_copy(update={"client_secret": request.client_secret})
-        evidence = await _evidence_of(state)
-        diagnosis = diagnose(evidence)
+        at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
+        observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
+        diagnosis = assess(observed)
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
-        addition = await plan_addition(state, evidence, request) if may_add else None
+        addition = await plan_addition(tools, observed, request) if may_add else None
         await self._check_settings(findings, restores=request.action is Action.RESTORE and not addition)
-        if evidence.claims_without_replica and not addition:
-            findings.refuse(NEEDED, *way_to_scale_back(state.stateful_set, evidence.claims_without_replica))
-        else:
-            _check_diagnosis(findings, request, diagnosis, size)
-        target = (
-            None
-            if findings.refused
-            else await plan_target(state, request, activity.info().workflow_run_id or "")
-        )
+        check_next_action(findings, request, observed, diagnosis)
+        run_id = activity.info().workflow_run_id or ""
+        target = None if findings.refused else await plan_target(tools, observed, findings, request, run_id)
         if target and addition and all(isinstance(each.volume, Claim) for each in target.members):
             target = target.model_copy(update={"addition": addition})
         if target and request.action is not Action.RESTORE:
@@ -103,7 +85,10 @@ class RecoveryPlanActivities:
 
     async def _size_of(self, stateful_set: Object) -> int:
         """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
-        return size_of(stateful_set) or len(await claims_without_replica(self._tools.cluster, stateful_set))
+        if size := size_of(stateful_set):
+            return size
+        objects = await read_objects(self._tools, stateful_set)
+        return len((await with_unused_volumes(self._tools.cluster, objects)).former)
 
     async def _record(self, name: str, namespace: str) -> Record | None:
         found = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
@@ -192,16 +177,6 @@ class RecoveryPlanActivities:
             findings.refuse("snapshot directory", evidence, "set it for the worker, or use --local")
 
 
-async def _evidence_of(state: PreflightState) -> Evidence:
-    """Ask again while the answer is unclear: a member follows its dead leader until the election timeout."""
-    for _ in range(TRIES):
-        evidence = (await examine(state, WaitLimits(ANSWER_SECONDS))).evidence
-        if diagnose(evidence).cure is not Cure.UNKNOWN:
-            break
-        await asyncio.sleep(ELECTION_SECONDS)
-    return evidence
-
-
 def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
     """Whether `--undo` follows a restore that has switched every volume, and has then failed or was interrupted."""
     is_switched = record.furthest in IRREVERSIBLE and record.furthest is not Phase.SWITCHING
@@ -211,33 +186,6 @@ def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
 
 def _plan(**fields: object) -> Plan:
     return Plan.model_validate({"checks": [], "actions": [], "made_at": datetime.now(UTC), **fields})
-
-
-def _check_diagnosis(
-    findings: Findings, request: RecoveryRequest, diagnosis: EtcdDiagnosis, size: int
-) -> None:
-    is_healthy = diagnosis.cure is Cure.NONE_NEEDED
-    if request.action is Action.DELETE_OLD_DATA:
-        findings.judge(
-            "health", is_healthy, diagnosis.summary, "keep the old data until every member is healthy"
-        )
-    elif request.action is Action.UNDO:
-        findings.warn("lost writes", UNDO_LOSES)
-    elif diagnosis.cure is Cure.UNKNOWN:
-        findings.refuse(
-            NEEDED, "it is not certain that the quorum is lost", "fix what keeps the members from being asked"
-        )
-    elif is_healthy and not request.from_snapshot:
-        findings.refuse(NEEDED, f"etcd {HAS_QUORUM}, if one fails", "nothing is to be recovered")
-    elif diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
-        findings.refuse(NEEDED, diagnosis.summary, diagnosis.way_out or "a restore does not cure this")
-    elif lasting := [member for member in diagnosis.failed if member.cause in LASTING]:
-        report = findings.refuse if size - len(lasting) < quorum(size) else findings.warn
-        report(
-            "start of the members",
-            "; ".join(map(str, lasting)),
-            lasting[0].way_out or "a restore does not cure this",
-        )
 
 
 def _check_mountable(findings: Findings, target: RecoveryTarget) -> None:

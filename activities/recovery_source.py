@@ -2,9 +2,12 @@
 
 import asyncio
 from contextlib import AsyncExitStack
+from dataclasses import replace
 
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
     ExaminationInput,
@@ -14,10 +17,10 @@ from replace_etcd.models.recovery_steps import (
     TargetUpdated,
 )
 from replace_etcd.models.steps import StepResult
-from replace_etcd.preflight.state import Findings
+from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery import choice, for_recovery, identity
-from replace_etcd.recovery.answers import ask_running_members, with_quorum
+from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.findings import check_need
 from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pods import mount
@@ -75,7 +78,11 @@ class RecoverySourceActivities:
             if target.source:
                 target = await _with_source_saved(target, reader.copies[target.source.name], findings)
             await gather(*map(delete_copies, volumes))
-        check_need(findings, target, input.request, input.unsound)
+        action = None
+        if target.serving_revision:
+            objects = await read_objects(tools, await read_stateful_set(tools, target))
+            action = assess(await observe(tools, replace(objects, etcdctl=target.etcdctl))).next
+        check_need(findings, target, input.request, input.unsound, action)
         note = choice.describe(target.source) if target.source else "no source"
         return TargetUpdated(target=target, checks=findings.checks, note=note)
 

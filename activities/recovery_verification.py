@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from dataclasses import replace
 
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import NoProgress
@@ -9,11 +10,11 @@ from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.keyspace import hash_difference
-from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, Verified
-from replace_etcd.preflight.credentials.etcd_access import try_other_accesses
-from replace_etcd.preflight.members.examination import WaitLimits, examine, state_of
+from replace_etcd.observation.access import try_other_accesses
+from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery import for_recovery, identity
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
@@ -63,19 +64,17 @@ class RecoveryVerificationActivities:
         """Return the target with the `etcdctl` options that work, which no member could confirm before."""
         deadline = time.monotonic() + START_SECONDS
         while True:
-            state = await state_of(self._tools, await read_stateful_set(self._tools, target))
-            state.etcdctl = target.etcdctl
-            running = [name for name, pod in state.pods.items() if container_runs(pod, target.container)]
+            objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
+            objects = replace(objects, etcdctl=target.etcdctl)
+            running = [member.name for member in objects.members if member.is_running]
             if len(running) == len(target.members):
                 health = await read_statuses(self._etcd, target, running, seconds=ANSWER_SECONDS)
-                health = await try_other_accesses(state, self._etcd, health, ANSWER_SECONDS)
-                target = target.model_copy(update={"etcdctl": state.etcdctl})
-                if health.leader and len(health.statuses) == len(running):
-                    return target, health
+                asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
+                target = target.model_copy(update={"etcdctl": asked.etcdctl})
+                if asked.health.leader and len(asked.statuses) == len(running):
+                    return target, asked.health
             if time.monotonic() > deadline:
-                raise NoProgress(
-                    diagnose((await examine(state, WaitLimits(ANSWER_SECONDS))).evidence).summary
-                )
+                raise NoProgress(diagnose(await observe(self._tools, objects)).summary)
             report_progress(
                 f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
             )

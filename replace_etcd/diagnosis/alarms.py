@@ -6,11 +6,11 @@ The order for a full database is etcd's own: https://etcd.io/docs/v3.5/op-guide/
 import shlex
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
 
 Statuses = Mapping[str, MemberStatus]
 MEBIBYTE = 2**20
@@ -26,27 +26,27 @@ DISARM = ["alarm", "disarm"]
 IN_WORDS = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
 
 
-def way_to_free_space(evidence: Evidence, members: Statuses) -> WayOut:
+def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
     """Return the remedy for NOSPACE. `members` are those that follow the leader."""
     if any(status.learner for status in members.values()):
         # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
         return WayOut(
             sentence=f"a member is joining, so defragment nothing yet. Once it is a voter: {IN_WORDS}"
         )
-    if evidence.etcdctl is None:
+    if observed.etcdctl is None:
         return WayOut(sentence=IN_WORDS)
     leader_last = sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
     first, last = leader_last[0], leader_last[-1]
-    quota, of_quota = _quota(evidence, members)
+    quota, of_quota = _quota(observed, members)
     size = max(status.db_size for status in members.values())
     if size < ROOMY * quota:
         sentence = f"the database has room again ({in_mebibytes(size)} of {of_quota}): disarm the alarm"
-        return WayOut(sentence=sentence, commands=[_in_pod(evidence, last, DISARM)])
+        return WayOut(sentence=sentence, commands=[in_pod(observed, last, DISARM)])
     revision = min(status.revision for status in members.values())
-    compacted = any(each.compact_revision >= revision for each in (evidence.majority.hashes or {}).values())
+    compacted = any(each.compact_revision >= revision for each in (observed.majority.hashes or {}).values())
     live = min(status.db_size_in_use for status in members.values())
     if compacted and live >= LIVE * quota:
-        keys = _in_pod(evidence, first, ["get", "", "--prefix", "--keys-only"])
+        keys = in_pod(observed, first, ["get", "", "--prefix", "--keys-only"])
         return WayOut(
             sentence=f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so neither a compaction"
             " nor a defragmentation helps. Delete keys through the application that owns them, or raise"
@@ -55,28 +55,28 @@ def way_to_free_space(evidence: Evidence, members: Statuses) -> WayOut:
             commands=[f"{keys} | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"],
             afterwards="then diagnose again",
         )
-    is_short = len(members) < len(evidence.members)
+    is_short = len(members) < len(observed.members)
     return WayOut(
         sentence=f"the database is full ({in_mebibytes(size)} of {of_quota}). Discard its history, defragment one"
         " member at a time with the leader last, and disarm the alarm. Each volume needs room for a copy of the"
         " database"
         + ("; with a member down, etcd may pause during each defragmentation" if is_short else ""),
         commands=[
-            *([] if compacted else [_in_pod(evidence, first, ["compact", str(revision), "--physical"])]),
-            *(_in_pod(evidence, pod, ["defrag"]) for pod in leader_last),
-            f"{_is_smaller_than(evidence, last, int(FULL * quota))} && {_in_pod(evidence, last, DISARM)}",
+            *([] if compacted else [in_pod(observed, first, ["compact", str(revision), "--physical"])]),
+            *(in_pod(observed, pod, ["defrag"]) for pod in leader_last),
+            f"{_is_smaller_than(observed, last, int(FULL * quota))} && {in_pod(observed, last, DISARM)}",
         ],
         afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again",
     )
 
 
-def way_to_end_corrupt_alarm(evidence: Evidence, members: Statuses) -> WayOut:
+def way_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> WayOut:
     """Return the remedy for a CORRUPT alarm that no member's data explains."""
     sentence = "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
-    all_agree = len(evidence.majority.hashes or {}) == len(members) == len(evidence.members)
-    if not all_agree or evidence.etcdctl is None:
+    all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
+    if not all_agree or observed.etcdctl is None:
         return WayOut(sentence=sentence)
-    return WayOut(sentence=sentence, commands=[_in_pod(evidence, next(iter(members)), DISARM)])
+    return WayOut(sentence=sentence, commands=[in_pod(observed, next(iter(members)), DISARM)])
 
 
 def in_mebibytes(size: int) -> str:
@@ -84,10 +84,10 @@ def in_mebibytes(size: int) -> str:
     return f"{size / MEBIBYTE:.{0 if size >= 10 * MEBIBYTE else 1}f} MiB"
 
 
-def _quota(evidence: Evidence, members: Statuses) -> tuple[int, str]:
+def _quota(observed: Observation, members: Statuses) -> tuple[int, str]:
     """Return the quota in bytes and in words. A member reports its quota since etcd 3.6."""
     reported = [status.db_size_quota for status in members.values() if status.db_size_quota > 0]
-    written = option(evidence.container, "quota-backend-bytes") or ""
+    written = option(observed.container, "quota-backend-bytes") or ""
     if quota := min(reported, default=int(written) if written.isdecimal() else 0):
         return quota, f"a quota of {in_mebibytes(quota)}"
     return (
@@ -96,14 +96,15 @@ def _quota(evidence: Evidence, members: Statuses) -> tuple[int, str]:
     )
 
 
-def _is_smaller_than(evidence: Evidence, pod: str, size: int) -> str:
+def _is_smaller_than(observed: Observation, pod: str, size: int) -> str:
     """Return a command that prints the size of a member's database, and fails unless it is below `size`."""
     program = f'/"DBSize"/ {{print "bytes:", $3, "limit:", {size}; ok = $3 < {size}}} END {{exit !ok}}'
-    return f"{_in_pod(evidence, pod, ['endpoint', 'status', '-w', 'fields'])} | awk {shlex.quote(program)}"
+    return f"{in_pod(observed, pod, ['endpoint', 'status', '-w', 'fields'])} | awk {shlex.quote(program)}"
 
 
-def _in_pod(evidence: Evidence, pod: str, arguments: list[str]) -> str:
-    access = evidence.etcdctl
+def in_pod(observed: Observation, pod: str, arguments: list[str], *, seconds: int = COMMAND_SECONDS) -> str:
+    """Return the command with which a person runs `etcdctl` in a pod."""
+    access = observed.etcdctl
     assert access is not None  # noqa: S101 - the callers give no commands otherwise
-    command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=COMMAND_SECONDS)
-    return kubectl(evidence.namespace, "exec", pod, "-c", evidence.container["name"], "--", *command)
+    command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=seconds)
+    return kubectl(observed.namespace, "exec", pod, "-c", observed.container["name"], "--", *command)

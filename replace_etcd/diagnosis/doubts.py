@@ -6,9 +6,10 @@ Such a member has not failed, and a replacement would not cure it. But its clust
 from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.etcd_log import slow_syncs
-from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Doubt
+from replace_etcd.observation.replica import RECENTLY
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 UNREADY_FOR = timedelta(seconds=30)
 """A pod that has just started needs some periods of its probe."""
@@ -16,20 +17,18 @@ LAG = 5000
 """With more committed entries than this waiting to be applied, etcd itself rejects writes."""
 SLOW_SYNCS = 3
 RESTARTS = 3
-RECENTLY = timedelta(minutes=5)
-"""How far back restarts and the log count: the kubelet's longest back-off."""
 
 
-def doubts_about(evidence: Evidence) -> list[Doubt]:
+def doubts_about(observed: Observation) -> list[Doubt]:
     """Return each member against which something is known, with the evidence."""
-    newest = max((status.raft_index for status in evidence.statuses.values()), default=0)
+    newest = max((status.raft_index for status in observed.statuses.values()), default=0)
     doubts = []
-    for member in evidence.members:
+    for member in observed.members:
         found = (
-            _not_ready(member, evidence.now),
+            _not_ready(member, observed.now),
             _lags(member, newest),
             _has_slow_disk(member),
-            _restarts(member, evidence.now),
+            _restarts(member, observed.now),
         )
         if member.status and any(found):
             doubts.append(Doubt(pod=member.name, finding=", and ".join(filter(None, found))))

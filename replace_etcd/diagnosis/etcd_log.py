@@ -14,9 +14,6 @@ from itertools import takewhile
 from replace_etcd.diagnosis import etcd_messages as messages
 from replace_etcd.diagnosis.etcd_messages import Message, Trouble
 
-TAIL_LINES = 3000
-"""How many log lines to read. After a crash, Go prints the stack of every goroutine below the line with the error."""
-
 _WIDTH = 200
 _DAMAGE = (Trouble.DAMAGED_LOG, Trouble.DAMAGED_DATABASE)
 _CURRENT_ENTRIES = 300

@@ -7,7 +7,6 @@ data is intact.
 import shlex
 from collections import defaultdict
 
-from replace_etcd.diagnosis.evidence import CertificateFile, Evidence, MemberEvidence
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -15,6 +14,7 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import time_left
 
 KEY_OPTIONS = {"cert-file": "key-file", "peer-cert-file": "peer-key-file"}
@@ -34,12 +34,12 @@ def says_expired(text: str) -> bool:
     return is_expired and " is before " not in text
 
 
-def expired_certificates(evidence: Evidence) -> tuple[str, WayOut] | None:
+def expired_certificates(observed: Observation) -> tuple[str, WayOut] | None:
     """Return which certificates have expired, and the remedy; None if no expired certificate is known."""
-    if files := [each for each in evidence.certificates if each.certificate.not_after <= evidence.now]:
-        named = {f"{each.path} {time_left(each.certificate, evidence.now)}": None for each in files}
-        return f"Certificates have expired: {', '.join(named)}.", _way_to_renew(evidence, files)
-    said = next(filter(None, (_complaint(member, evidence) for member in evidence.members)), None)
+    if files := [each for each in observed.certificates if each.certificate.not_after <= observed.now]:
+        named = {f"{each.path} {time_left(each.certificate, observed.now)}": None for each in files}
+        return f"Certificates have expired: {', '.join(named)}.", _way_to_renew(observed, files)
+    said = next(filter(None, (_complaint(member, observed) for member in observed.members)), None)
     if said is None:
         return None
     sentence = (
@@ -48,20 +48,20 @@ def expired_certificates(evidence: Evidence) -> tuple[str, WayOut] | None:
     return f"A certificate has expired: {said}.", WayOut(sentence=sentence)
 
 
-def _complaint(member: MemberEvidence, evidence: Evidence) -> str:
+def _complaint(member: MemberEvidence, observed: Observation) -> str:
     """Return the finding about a member if it quotes an expired certificate; otherwise ""."""
     if member.answer is None or (member.status and member.status.leader_id != NOBODY):
         return ""
-    finding = why_without_leader(member) if member.status else why_silent(member, evidence.now)
+    finding = why_without_leader(member) if member.status else why_silent(member, observed.now)
     is_expired = finding.cause is Cause.CERTIFICATE and says_expired(f"{finding.text} {member.answer.words}")
     return f"{member.name} {finding.text}" if is_expired else ""
 
 
-def _way_to_renew(evidence: Evidence, expired: list[CertificateFile]) -> WayOut:
+def _way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOut:
     """The commands change no Secret unless all its files exist, and put no private key on a command line."""
-    spec = evidence.stateful_set["spec"]["template"]["spec"]
-    paths = dict.fromkeys(path for file in expired for path in _with_key(evidence, file))
-    sources = [secret_key_of(spec, evidence.container, path) for path in paths]
+    spec = observed.stateful_set["spec"]["template"]["spec"]
+    paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
+    sources = [secret_key_of(spec, observed.container, path) for path in paths]
     is_reread = not any(file.is_authority for file in expired) and not any(
         source and source.by_sub_path for source in sources
     )
@@ -74,9 +74,9 @@ def _way_to_renew(evidence: Evidence, expired: list[CertificateFile]) -> WayOut:
     commands = []
     for secret, names in keys.items():
         files = [f"--from-file={name}={secret}/{name}" for name in dict.fromkeys(names)]
-        data = kubectl(evidence.namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
+        data = kubectl(observed.namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
         patch = kubectl(
-            evidence.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
+            observed.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
         )
         commands.append(f"{data} -o json | {patch}")
     wanted = dict.fromkeys(
@@ -89,14 +89,14 @@ def _way_to_renew(evidence: Evidence, expired: list[CertificateFile]) -> WayOut:
     return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
 
 
-def _with_key(evidence: Evidence, file: CertificateFile) -> list[str]:
+def _with_key(observed: Observation, file: CertificateFile) -> list[str]:
     """Return the path of a certificate and, if it has a private key in the pod, the path of that key."""
-    container, access = evidence.container, evidence.etcdctl
+    container, access = observed.container, observed.etcdctl
     pairs = [(option(container, cert), option(container, key)) for cert, key in KEY_OPTIONS.items()]
     pairs += [(access.cert, access.key)] if access else []
     keys = {
-        expand(cert, container, file.pod, evidence.namespace): expand(
-            key, container, file.pod, evidence.namespace
+        expand(cert, container, file.pod, observed.namespace): expand(
+            key, container, file.pod, observed.namespace
         )
         for cert, key in pairs
         if cert and key

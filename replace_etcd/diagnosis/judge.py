@@ -1,34 +1,43 @@
 """Derives a diagnosis from evidence, without I/O: which members have failed, why, and whether a replacement helps."""
 
+from collections import Counter
 from collections.abc import Mapping
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.alarms import way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.doubts import doubts_about
-from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.expiry import expired_certificates
 from replace_etcd.diagnosis.majority import (
     have_different_data,
-    largest_group_with_leader,
     members_with_wrong_data,
     why_outside,
 )
-from replace_etcd.diagnosis.members_left import after_members_left, pods_that_left
+from replace_etcd.diagnosis.membership import (
+    after_members_left,
+    after_pods_left,
+    pods_that_left,
+    way_to_scale_back,
+)
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, way_to_form
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
-from replace_etcd.diagnosis.scaled_down import way_to_scale_back
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, Alarm, MemberStatus, alarms_in, belongs_to
-from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_QUORUM = "a member cannot be replaced without a quorum"
 RECOVER = "If no failed member can be brought back, recover the cluster (docs/restore.md)"
+NO_LEADER = (
+    "Repair the network between the members, or start the member that was added and counts toward the quorum"
+)
+WHOSE_DATA = (
+    "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, stop the"
+    " members, and recover with --source POD (docs/restore.md)"
+)
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
 """A member that has failed for one of these causes would not return to a quorum with a new certificate."""
@@ -47,77 +56,76 @@ CONCLUSIONS_BY_CAUSE = {
 }
 
 
-def diagnose(evidence: Evidence) -> EtcdDiagnosis:
+def diagnose(observed: Observation) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
-    found = _by_members(evidence)
-    if found.cure is Cure.RESTORE and evidence.claims_without_replica:
-        text, way_out = way_to_scale_back(evidence.stateful_set, evidence.claims_without_replica)
+    found = _by_members(observed)
+    if found.cure is Cure.RESTORE and observed.claims_without_replica:
+        text, way_out = way_to_scale_back(observed)
         summary = f"{found.summary} {text}. That data may be newer, so a restore could lose writes."
         return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=found.failed, way_out=way_out)
     lost = [member for member in found.failed if member.cause in WITHOUT_DATA]
-    can_have_quorum = len(evidence.members) - len(lost) >= quorum(len(evidence.members))
-    if can_have_quorum and (expired := expired_certificates(evidence)):
+    can_have_quorum = observed.voters - len(lost) >= observed.quorum
+    if can_have_quorum and (expired := expired_certificates(observed)):
         text, way_out = expired
         return _repair(
             Problem.EXPIRED_CERTIFICATE, " ".join([text, *_sentences(lost)]), way_out, found.failed
         )
-    if found.cure is Cure.RESTORE and all(map(has_no_history, evidence.members)):
+    if found.cure is Cure.RESTORE and all(map(has_no_history, observed.members)):
         text = " ".join([NEVER_FORMED, *_sentences(found.failed)])
-        return _repair(Problem.NEVER_FORMED, text, way_to_form(evidence, found.failed), found.failed)
+        return _repair(Problem.NEVER_FORMED, text, way_to_form(observed, found.failed), found.failed)
     return found
 
 
-def _by_members(evidence: Evidence) -> EtcdDiagnosis:
-    following = largest_group_with_leader(evidence.statuses)
-    if left := pods_that_left(evidence, following):
-        return after_members_left(evidence, left)
-    unasked = [member for member in evidence.members if _is_ready_and_unasked(member)]
-    if len(following) + len(unasked) < quorum(len(evidence.members)):
-        return _without_majority(evidence, following)
-    wrong = members_with_wrong_data(evidence, following)
+def _by_members(observed: Observation) -> EtcdDiagnosis:
+    following = observed.following
+    if left := pods_that_left(observed, following):
+        return after_members_left(observed, left)
+    if not observed.has_majority:
+        return _without_majority(observed, following)
+    wrong = members_with_wrong_data(observed, following)
     failed = [
-        diagnose_member(finding, member, evidence.stateful_set)
-        for member in evidence.members
-        if (finding := wrong.get(member.name) or _why_failed(member, evidence, following))
+        diagnose_member(finding, member, observed.stateful_set)
+        for member in observed.members
+        if (finding := wrong.get(member.name) or _why_failed(member, observed, following))
     ]
     survivors = {pod: status for pod, status in following.items() if pod not in wrong}
-    if problem := _problem_of_survivors(evidence, survivors, explains_alarm=_explains_alarm(evidence, wrong)):
+    if problem := _problem_of_survivors(observed, survivors, explains_alarm=_explains_alarm(observed, wrong)):
         kind, text, way_out = problem
         return _repair(kind, " ".join([*_sentences(failed), text]), way_out, failed)
-    return _with_majority(evidence, failed)
-
-
-def _is_ready_and_unasked(member: MemberEvidence) -> bool:
-    """Whether the member counts as healthy without a status: a survey does not query a Ready pod on a Ready node."""
-    return member.answer is None and is_ready(member.pod) and (member.node is None or member.node.is_ready)
+    if observed.members_without_pod:
+        text, way_out = after_pods_left(observed)
+        return _repair(
+            None, " ".join([*_sentences(failed), f"{text[0].upper()}{text[1:]}."]), way_out, failed
+        )
+    return _with_majority(observed, failed)
 
 
 def _why_failed(
-    member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]
+    member: MemberEvidence, observed: Observation, following: Mapping[str, MemberStatus]
 ) -> Finding | None:
     if status := member.status:
         if member.name not in following:
             return why_outside(member, status, following)
         return Finding(Cause.NOT_PROMOTED, "is a learner that was not promoted") if status.learner else None
-    if _is_ready_and_unasked(member):
+    if member.is_only_ready:
         return None
     if (
         member.answer and member.denies_status
     ):  # its log may warn of the failed member, which is not its problem
         said = quoted(member.answer.words)
         return Finding(Cause.NOT_ASKED, f"runs, but denies its status to etcdctl ({said})")
-    return _why_without_answer(member, evidence, following)
+    return _why_without_answer(member, observed, following)
 
 
 def _why_without_answer(
-    member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]
+    member: MemberEvidence, observed: Observation, following: Mapping[str, MemberStatus]
 ) -> Finding:
-    finding = why_not_started(member) or _why_started_member_is_silent(member, evidence)
+    finding = why_not_started(member) or _why_started_member_is_silent(member, observed)
     # A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member.
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)
-    if _is_removed(member, evidence, following) and could_start and finding.cause is not Cause.NODE_DOWN:
+    if _is_removed(member, observed, following) and could_start and finding.cause is not Cause.NODE_DOWN:
         return Finding(Cause.REMOVED, "has no member: it was removed from the cluster")
-    listed = evidence.majority.members or []
+    listed = observed.majority.members or []
     if finding.cause is Cause.REMOVED and any(
         each.started and belongs_to(each, member.name) for each in listed
     ):
@@ -128,20 +136,20 @@ def _why_without_answer(
     return finding
 
 
-def _why_started_member_is_silent(member: MemberEvidence, evidence: Evidence) -> Finding:
+def _why_started_member_is_silent(member: MemberEvidence, observed: Observation) -> Finding:
     if member.is_database_locked:
         return Finding(Cause.BUSY, "gives no status: its database is locked, as during a defragmentation")
-    finding = why_silent(member, evidence.now)
+    finding = why_silent(member, observed.now)
     if finding.cause is Cause.HANGS and member.could_not_be_asked:
         said = f" ({quoted(member.answer.words)})" if member.answer else ""
         return Finding(Cause.NOT_ASKED, f"could not be asked{said}")
     return finding
 
 
-def _is_removed(member: MemberEvidence, evidence: Evidence, following: Mapping[str, MemberStatus]) -> bool:
+def _is_removed(member: MemberEvidence, observed: Observation, following: Mapping[str, MemberStatus]) -> bool:
     """Whether the pod's member was removed: the member list has fewer entries than there are pods, and none for it."""
-    listed = evidence.majority.members
-    if listed is None or len(listed) >= len(evidence.members):
+    listed = observed.majority.members
+    if listed is None or len(listed) >= len(observed.members):
         return False
     answering = {status.member_id for status in following.values()}
     return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
@@ -158,14 +166,15 @@ def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Obje
     )
 
 
-def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
-    healthy = len(evidence.members) - len(failed)
+def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
+    healthy = len(observed.members) - len(failed)
+    doubts = [each for each in doubts_about(observed) if each.pod not in {member.pod for member in failed}]
+    named = [f"{each.pod} {each.finding}." for each in doubts]
     if not failed:
-        unknown = evidence.majority.why_no_hashes
+        unknown = observed.majority.why_no_hashes
         caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else ""
-        if doubts := doubts_about(evidence):
-            named = " ".join(f"{each.pod} {each.finding}." for each in doubts)
-            summary = f"{named} Every member answers, and a replacement does not cure this.{caveat}"
+        if doubts:
+            summary = f"{' '.join(named)} Every member answers, and a replacement does not cure this.{caveat}"
             return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=summary, doubts=doubts)
         who = "The only member is" if healthy == 1 else f"All {_number(healthy)} members are"
         return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{who} healthy.{caveat}")
@@ -173,45 +182,49 @@ def _with_majority(evidence: Evidence, failed: list[MemberDiagnosis]) -> EtcdDia
     cure = worst.cause.cure
     conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause, CONCLUSIONS[cure])
     if worst.cause is Cause.UNKNOWN_ERROR and any(
-        data_ends_with_pod(each.pod, each.container) for each in evidence.members if each.name == worst.pod
+        data_ends_with_pod(each.pod, each.container) for each in observed.members if each.name == worst.pod
     ):
         conclusion = "A replacement may cure this; the old data is deleted with the pod."
     if len(failed) > 1 and cure is Cure.REPLACE:
-        conclusion = "They form a quorum, so the failed members can be replaced one at a time."
-    summary = " ".join([*_sentences(failed), f"The other {_number(healthy)} are healthy.", conclusion])
-    return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out)
+        conclusion = "They form a quorum, so new members cure this."
+    others = f"The other {_number(healthy)} {'answer' if doubts else 'are healthy'}."
+    summary = " ".join([*_sentences(failed), others, *named, conclusion])
+    return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out, doubts=doubts)
 
 
-def _without_majority(evidence: Evidence, following: Mapping[str, MemberStatus]) -> EtcdDiagnosis:
+def _without_majority(observed: Observation, following: Mapping[str, MemberStatus]) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
     """
     failed = [
-        diagnose_member(finding, member, evidence.stateful_set)
-        for member in evidence.members
+        diagnose_member(finding, member, observed.stateful_set)
+        for member in observed.members
         # Without a majority there is no reference, so a member that answers is not counted as failed.
-        if not member.status and (finding := _why_failed(member, evidence, following))
+        if not member.status and (finding := _why_failed(member, observed, following))
     ]
-    needed, total = quorum(len(evidence.members)), len(evidence.members)
-    not_asked = sum(member.could_not_be_asked or _is_ready_and_unasked(member) for member in evidence.members)
-    # A leader steps down when it loses its quorum, so a member that still follows another member indicates a quorum.
-    leaders = {status.leader_id for status in following.values()}
-    is_led_from_outside = bool(leaders) and leaders.isdisjoint(
-        each.member_id for each in evidence.statuses.values()
-    )
-    if len(following) + not_asked >= needed or is_led_from_outside:
+    not_asked = sum(member.could_not_be_asked or member.is_only_ready for member in observed.members)
+    if len(following) + not_asked >= observed.quorum or observed.is_led_from_outside:
         summary = " ".join([*_sentences(failed), "It is not known whether a majority follows one leader."])
         return EtcdDiagnosis(cure=Cure.UNKNOWN, summary=summary, failed=failed)
-    lost = f"No majority of the {_number(total)} members follows one leader: the quorum is lost."
+    lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
     repairs = [f"{member.pod}: {member.way_out.sentence}" for member in failed if member.way_out]
     first = NO_QUORUM
-    if repairs and total - len(failed) + len(repairs) >= needed:
-        first = f"the data may be intact, so try this before a restore. {'. '.join(repairs)}"
-    way_out = recover_instead(evidence.stateful_set, f"{first}. {RECOVER}")
-    return EtcdDiagnosis(
-        cure=Cure.RESTORE, summary=" ".join([lost, *_sentences(failed)]), failed=failed, way_out=way_out
-    )
+    if may_regain_quorum(observed, failed):
+        first = f"the data may be intact, so try this before a restore. {'. '.join(repairs) or NO_LEADER}"
+    released = [
+        f"PersistentVolume {each['metadata']['name']} may have the data of {each['spec']['claimRef']['name']}."
+        for each in observed.released_volumes
+    ]
+    summary = " ".join([lost, *_sentences(failed), *released])
+    way_out = recover_instead(observed.stateful_set, f"{first}. {RECOVER}")
+    return EtcdDiagnosis(cure=Cure.RESTORE, summary=summary, failed=failed, way_out=way_out)
+
+
+def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> bool:
+    """Whether the members of one cluster that answer, and those whose failure has a remedy, would be a quorum."""
+    answering = max(Counter(status.cluster_id for status in observed.statuses.values()).values(), default=0)
+    return answering + sum(member.way_out is not None for member in failed) >= observed.quorum
 
 
 def recover_instead(stateful_set: Object, sentence: str = f"{NO_QUORUM}. {RECOVER}") -> WayOut:
@@ -222,35 +235,29 @@ def recover_instead(stateful_set: Object, sentence: str = f"{NO_QUORUM}. {RECOVE
     )
 
 
-def _explains_alarm(evidence: Evidence, wrong: Mapping[str, Finding]) -> bool:
+def _explains_alarm(observed: Observation, wrong: Mapping[str, Finding]) -> bool:
     """Whether a member with wrong data explains a CORRUPT alarm, whichever member the alarm names.
 
     The leader raises the alarm for every member whose hash differs from its own, even if the leader's data is wrong.
     """
-    return bool(wrong) and have_different_data(evidence, largest_group_with_leader(evidence.statuses))
+    return bool(wrong) and have_different_data(observed, observed.following)
 
 
 def _problem_of_survivors(
-    evidence: Evidence, survivors: Mapping[str, MemberStatus], *, explains_alarm: bool
+    observed: Observation, survivors: Mapping[str, MemberStatus], *, explains_alarm: bool
 ) -> tuple[Problem, str, WayOut] | None:
     """Return the problem of the members that a replacement would keep, and its remedy; None if they are healthy."""
-    if have_different_data(evidence, survivors):
+    if have_different_data(observed, survivors):
         text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
-        return (
-            Problem.DATA_DIFFERS,
-            text,
-            WayOut(
-                sentence="do not replace a member, because the new member could copy corrupt data: see docs/restore.md"
-            ),
-        )
+        return Problem.DATA_DIFFERS, text, WayOut(sentence=WHOSE_DATA)
     pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
     # An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member.
-    none_has_failed = len(survivors) == len(evidence.members) and not any(
+    none_has_failed = len(survivors) == len(observed.members) and not any(
         each.learner for each in survivors.values()
     )
     alarms = [
         alarm
-        for alarm in _alarms(evidence, survivors)
+        for alarm in _alarms(observed, survivors)
         if (alarm.member_id in pods or none_has_failed) and not (alarm.alarm == CORRUPT and explains_alarm)
     ]
     if not alarms:
@@ -258,19 +265,21 @@ def _problem_of_survivors(
     named = ", ".join(f"{alarm.alarm} of {pods.get(alarm.member_id, 'a former member')}" for alarm in alarms)
     text = f"etcd refuses writes because of an alarm: {named}."
     if any(alarm.alarm == CORRUPT for alarm in alarms):
-        return Problem.CORRUPT_ALARM, text, way_to_end_corrupt_alarm(evidence, survivors)
-    return Problem.DATABASE_FULL, text, way_to_free_space(evidence, survivors)
+        return Problem.CORRUPT_ALARM, text, way_to_end_corrupt_alarm(observed, survivors)
+    return Problem.DATABASE_FULL, text, way_to_free_space(observed, survivors)
 
 
-def _alarms(evidence: Evidence, survivors: Mapping[str, MemberStatus]) -> list[Alarm]:
+def _alarms(observed: Observation, survivors: Mapping[str, MemberStatus]) -> list[Alarm]:
     """Return the listed alarms; without that list, the NOSPACE alarms in a status. CORRUPT needs the hashes, too."""
-    if evidence.majority.alarms is not None or not survivors:
-        return evidence.majority.alarms or []
+    if observed.majority.alarms is not None or not survivors:
+        return observed.majority.alarms or []
     reported = alarms_in(next(iter(survivors.values())))
     return [] if any(alarm.alarm == CORRUPT for alarm in reported) else reported
 
 
-def _repair(problem: Problem, text: str, way_out: WayOut, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
+def _repair(
+    problem: Problem | None, text: str, way_out: WayOut, failed: list[MemberDiagnosis]
+) -> EtcdDiagnosis:
     summary = f"{text} {CONCLUSIONS[Cure.REPAIR]}"
     return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=failed, way_out=way_out, problem=problem)
 

@@ -4,26 +4,16 @@ Only a majority that follows one leader is authoritative. A member outside the m
 as failed even if it reports itself as healthy.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Hashable, Mapping
 
-from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.process import why_without_leader
-from replace_etcd.etcd.etcdctl import CORRUPT, NOBODY, MemberStatus
-from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 Statuses = Mapping[str, MemberStatus]
-
-
-def largest_group_with_leader(statuses: Statuses) -> dict[str, MemberStatus]:
-    """Return, by pod, the largest group of members that follow the same leader in the same cluster."""
-    groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
-    for pod, status in statuses.items():
-        if status.leader_id != NOBODY:
-            groups[status.cluster_id, status.leader_id][pod] = status
-    return max(groups.values(), key=len, default={})
 
 
 def why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuses) -> Finding:
@@ -49,11 +39,11 @@ def why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuses
     )
 
 
-def members_with_wrong_data(evidence: Evidence, majority: Statuses) -> dict[str, Finding]:
+def members_with_wrong_data(observed: Observation, majority: Statuses) -> dict[str, Finding]:
     """Return, by pod, the voters whose data differs from the majority's data, or that have a CORRUPT alarm."""
-    needed = quorum(len(evidence.members))
-    fingerprints, measure = _fingerprints(evidence, majority)
-    alarmed = {alarm.member_id for alarm in evidence.majority.alarms or [] if alarm.alarm == CORRUPT}
+    needed = observed.quorum
+    fingerprints, measure = _fingerprints(observed, majority)
+    alarmed = {alarm.member_id for alarm in observed.majority.alarms or [] if alarm.alarm == CORRUPT}
     if len(set(fingerprints.values())) > 1:
         usual, count = Counter(fingerprints.values()).most_common(1)[0]
         versions = {majority[pod].version for pod, own in fingerprints.items() if own == usual}
@@ -74,21 +64,21 @@ def members_with_wrong_data(evidence: Evidence, majority: Statuses) -> dict[str,
     return {named[0]: Finding(Cause.DIFFERENT_DATA, text)}
 
 
-def have_different_data(evidence: Evidence, pods: Statuses) -> bool:
+def have_different_data(observed: Observation, pods: Statuses) -> bool:
     """Whether these members are known to disagree about the data."""
-    return len(set(_fingerprints(evidence, pods)[0].values())) > 1
+    return len(set(_fingerprints(observed, pods)[0].values())) > 1
 
 
-def _fingerprints(evidence: Evidence, statuses: Statuses) -> tuple[dict[str, Hashable], str]:
+def _fingerprints(observed: Observation, statuses: Statuses) -> tuple[dict[str, Hashable], str]:
     """Return, by pod, a value that is equal for equal data, and the name of that value: "hashkv" or "revision".
 
     A member that has lost its newest writes cannot compute a hash at the other members' revision. The revisions are
     compared in that case, because members that have applied the same Raft entries must have the same revision.
     """
-    if hashes := evidence.majority.hashes:
+    if hashes := observed.majority.hashes:
         return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"
     voters = {pod: status for pod, status in statuses.items() if not status.learner}
-    was_tried = bool(evidence.majority.why_no_hashes)
+    was_tried = bool(observed.majority.why_no_hashes)
     if was_tried and len({status.raft_applied_index for status in voters.values()}) == 1:
         return {pod: status.revision for pod, status in voters.items()}, "revision"
     return {}, ""

@@ -6,12 +6,12 @@ remedies would be wrong for a cluster that has some.
 
 import re
 
-from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, is_ready, option
 from replace_etcd.models.etcd_diagnosis import MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
     "The cluster has never formed: no member has data, and none has ever followed a leader. If it did hold data, every"
@@ -36,33 +36,33 @@ def has_no_history(member: MemberEvidence) -> bool:
     return terms == {"1"} if terms else _WITHOUT_DATA in log and not member.is_running
 
 
-def way_to_form(evidence: Evidence, failed: list[MemberDiagnosis]) -> WayOut:
+def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     """Return the remedy for the first obstacle; the next diagnosis shows any further obstacle."""
-    stateful_set, spec = evidence.stateful_set, evidence.stateful_set["spec"]
-    started = [member for member in evidence.members if member.logs.current]
-    if started and option(evidence.container, FLAG.lstrip("-")) == "existing":
+    stateful_set, spec = observed.stateful_set, observed.stateful_set["spec"]
+    started = [member for member in observed.members if member.logs.current]
+    if started and option(observed.container, FLAG.lstrip("-")) == "existing":
         sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
-        return _with_restart(sentence, _flag_to_new(evidence), evidence)
+        return _with_restart(sentence, _flag_to_new(observed), observed)
     is_ordered = spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady"
-    waits_for_pods = is_ordered and any(member.pod is None for member in evidence.members)
-    probes = [name for name in BLOCKING_PROBES if evidence.container.get(name)]
-    if waits_for_pods and any(_fails_probes(member, probes, evidence) for member in started):
+    waits_for_pods = is_ordered and any(member.pod is None for member in observed.members)
+    probes = [name for name in BLOCKING_PROBES if observed.container.get(name)]
+    if waits_for_pods and any(_fails_probes(member, probes, observed) for member in started):
         sentence = (
             "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: remove"
             f" the {' and the '.join(probes)} until the cluster has formed"
         )
-        edit = kubectl.edit_container(stateful_set, evidence.container["name"], **dict.fromkeys(probes))
-        return _with_restart(sentence, [edit], evidence)
+        edit = kubectl.edit_container(stateful_set, observed.container["name"], **dict.fromkeys(probes))
+        return _with_restart(sentence, [edit], observed)
     is_unresolved = any(_NOT_RESOLVED.search(member.logs.recent or member.logs.current) for member in started)
-    if is_unresolved and spec.get("serviceName") and not any(is_ready(each.pod) for each in evidence.members):
+    if is_unresolved and spec.get("serviceName") and not any(is_ready(each.pod) for each in observed.members):
         publish = {"spec": {"publishNotReadyAddresses": True}}
         return WayOut(
             sentence="the members cannot resolve each other's names: the headless Service must exist, and publish"
             " pods that are not Ready",
-            commands=[kubectl.patch(evidence.namespace, "service", spec["serviceName"], publish)],
+            commands=[kubectl.patch(observed.namespace, "service", spec["serviceName"], publish)],
             afterwards="if it does already, compare --initial-cluster with the names of the pods and the Service",
         )
-    pods = {member.name for member in evidence.members if member.pod}
+    pods = {member.name for member in observed.members if member.pod}
     own = [
         member.way_out for member in sorted(failed, key=lambda each: each.pod not in pods) if member.way_out
     ]
@@ -73,22 +73,22 @@ def way_to_form(evidence: Evidence, failed: list[MemberDiagnosis]) -> WayOut:
     )
 
 
-def _fails_probes(member: MemberEvidence, probes: list[str], evidence: Evidence) -> bool:
+def _fails_probes(member: MemberEvidence, probes: list[str], observed: Observation) -> bool:
     """Whether the pod is not Ready although each probe has had its turn."""
     turns = [
-        evidence.container[name].get("initialDelaySeconds", 0)
-        + evidence.container[name].get("periodSeconds", 10)
+        observed.container[name].get("initialDelaySeconds", 0)
+        + observed.container[name].get("periodSeconds", 10)
         for name in probes
     ]
-    has_run = member.is_running and seconds_running(member, evidence.now) > sum(turns)
+    has_run = member.is_running and seconds_running(member, observed.now) > sum(turns)
     return bool(probes) and has_run and not is_ready(member.pod)
 
 
-def _flag_to_new(evidence: Evidence) -> list[str]:
+def _flag_to_new(observed: Observation) -> list[str]:
     """Return the commands that set the flag: a patch if its text is unambiguous, otherwise an edit by hand."""
-    stateful_set = evidence.stateful_set
+    stateful_set = observed.stateful_set
     try:
-        flag = find_flag(stateful_set["spec"]["template"]["spec"], evidence.container["name"])
+        flag = find_flag(stateful_set["spec"]["template"]["spec"], observed.container["name"])
     except NotFound:
         return kubectl.edit_by_hand(stateful_set)
     if flag.original.count("existing") != 1:
@@ -98,10 +98,10 @@ def _flag_to_new(evidence: Evidence) -> list[str]:
     return [kubectl.edit_template(stateful_set, [test, change])]
 
 
-def _with_restart(sentence: str, edit: list[str], evidence: Evidence) -> WayOut:
+def _with_restart(sentence: str, edit: list[str], observed: Observation) -> WayOut:
     """Deleting the pods is safe here, because no member has data or a vote that counts."""
-    pods = [member.name for member in evidence.members if member.pod]
-    restart = kubectl.kubectl(evidence.namespace, "delete", "pod", *pods)
+    pods = [member.name for member in observed.members if member.pod]
+    restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
     return WayOut(
-        sentence=sentence, commands=[*edit, restart], afterwards=kubectl.afterwards(evidence.stateful_set)
+        sentence=sentence, commands=[*edit, restart], afterwards=kubectl.afterwards(observed.stateful_set)
     )

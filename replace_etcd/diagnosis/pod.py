@@ -9,9 +9,10 @@ from datetime import datetime
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import last_lines
-from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.observation.replica import BACK_OFF
+from replace_etcd.observation.value import MemberEvidence
 
 IMAGE_REASONS = (
     *("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"),
@@ -19,7 +20,6 @@ IMAGE_REASONS = (
 )
 """https://github.com/kubernetes/kubernetes/blob/master/pkg/kubelet/images/types.go"""
 BEING_CREATED = ("", "ContainerCreating", "PodInitializing")
-BACK_OFF = "CrashLoopBackOff"
 CREATION_EVENTS = {
     "FailedMount": (Cause.VOLUME, "a volume cannot be mounted"),
     "FailedAttachVolume": (Cause.VOLUME, "a volume cannot be attached"),

@@ -7,10 +7,10 @@ from datetime import datetime
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.evidence import Logs, MemberEvidence
 from replace_etcd.diagnosis.pod import Finding, describe_exit, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.observation.value import Logs, MemberEvidence
 
 TROUBLES = {
     Trouble.DAMAGED_LOG: (Cause.DAMAGED_DATA, "its write-ahead log is damaged"),

@@ -1,19 +1,22 @@
-"""The remedy for each cause of failure that a replacement would not cure. Does no I/O.
+"""The remedy for each cause of failure that a replacement would not cure, and for members that cannot be asked.
 
-Every command affects only the failed pod: an edit of the pod template sets `OnDelete` in the same patch.
+Every command affects only the failed pod: an edit of the pod template sets `OnDelete` in the same patch. No I/O.
 """
 
 import math
+from collections.abc import Collection
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.diagnosis.process import failed_probe
+from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.pods.missing_pod import way_to_create
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
+from replace_etcd.observation.value import MemberEvidence
 
 MEBIBYTE = 2**20
 LEAST_MEMORY = 512 * MEBIBYTE
@@ -44,6 +47,66 @@ REMEDIES = {
     Cause.BUSY: "wait until the defragmentation has finished; if none is running, check the member's disk",
     Cause.TERMINATING: "wait until the StatefulSet has recreated the pod, then try again",
 }
+SECRET_SETTING = "REPLACE_ETCD_CLIENT_SECRET"  # noqa: S105
+ASK_FOR_SECRET = (
+    f"set {SECRET_SETTING} to the Secret with root's certificate and key (tls.crt and tls.key), or to NAME/KEY for"
+    " root's password"
+)
+FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
+LOGIN_FAILED = "authentication failed"
+WRONG_PASSWORD = (
+    "the password of the etcd user differs from the password in the etcd pods: change the user's password to"  # noqa: S105
+    " match with `etcdctl user passwd`, because a corrected Secret reaches a pod only when the pod restarts"
+)
+NEEDS_ROOT = (
+    "the members run, and this says nothing about their quorum: authentication is on, and the etcd pods lack"
+    " credentials that etcd accepts. `replace-etcd start` asks as root from a client Pod, which must be able to reach"
+    " the members; REPLACE_ETCD_CLIENT_SECRET names root's Secret"
+)
+FIXED_VARIABLES = (
+    "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them. That is not"
+    " possible with ETCDCTL_WRITE_OUT, ETCDCTL_HEX, ETCDCTL_CLUSTER or ETCDCTL_DISCOVERY_SRV, with a timeout above"
+    " 10 s, or if ETCDCTL_ENDPOINTS names anything but the pod's own member. The running pods keep their variables,"
+    " and must not be restarted while a member is down: replace the member by hand (docs/runbook.md), and correct the"
+    " variables once every member is healthy"
+)
+GRANT_EXEC = "grant get and create on pods/exec: deploy/kubernetes/rbac.yaml lists all permissions"
+ALLOW_EXEC = (
+    "ask the owner of that admission policy to allow exec into the etcd pods for this worker's identity"
+)
+# Pairs of an error text and its remedy. The first match wins.
+WAYS_OUT = (
+    *((sign, FIXED_VARIABLES) for sign in (NO_ENV, *OF_VARIABLES)),
+    *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
+    *((sign, ALLOW_EXEC) for sign in ("admission webhook", "ValidatingAdmissionPolicy")),
+    ("is not valid for", "set tls-server-name in the kubeconfig to a name in the API server's certificate"),
+    (
+        "exec was refused",
+        "if the answer came from a proxy, configure the proxy to pass WebSockets, or bypass it with NO_PROXY",
+    ),
+    (
+        "x509",
+        f"set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host is in etcd's server certificate, or set {FILES}",
+    ),
+    (
+        "no such host",
+        "set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host name resolves in the etcd container",
+    ),
+    ("no such file", f"set {FILES} to the files that etcdctl uses in the container"),
+    ("tls:", f"set {FILES} to files that etcd accepts from a client"),
+    ("executable file not found", "the image of the etcd container needs etcdctl on its PATH"),
+)
+FIX_ACCESS = (
+    "the members were not reached in time, or with the quoted error: check the API server and the nodes"
+)
+
+
+def way_to_ask(said: Collection[str]) -> str:
+    """Return the remedy for the first known error among these messages of etcdctl or the API server."""
+    text = "\n".join(said)
+    if denial_in(text):
+        return WRONG_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
+    return next((each for sign, each in WAYS_OUT if sign in text), FIX_ACCESS)
 
 
 def way_out_of(cause: Cause, member: MemberEvidence, stateful_set: Object) -> WayOut | None:

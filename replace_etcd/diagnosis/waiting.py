@@ -8,8 +8,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from replace_etcd.cluster import NODE, POD, Object
-from replace_etcd.diagnosis.collect import collect_member, collect_node, now_of
-from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
@@ -18,6 +16,8 @@ from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.etcd_diagnosis import Cause, MemberDiagnosis
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.replica import collect_member, now_of, with_node
+from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -70,7 +70,7 @@ class PodWatch:
         member = await collect_member(cluster, target.user_cluster, member)
         node = await cluster.get(NODE, _node_of(member.pod) or target.node)
         if node is not None and (member.pod is None or _node_of(member.pod) or not target.volume_can_move):
-            member = await collect_node(cluster, member, [node])
+            member = await with_node(cluster, member, [node])
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
         if finding.cause is Cause.HANGS or (finding.cause is Cause.STARTING and member.is_running):
             # A member that is receiving its snapshot does not answer either; the step reports that case itself.

@@ -82,7 +82,7 @@ class EtcdClient:
 
     def __init__(self, tools: Toolbox, known: Mapping[str, Known] | None = None) -> None:
         """`known` has prefetched results by pod. Each result is used once; a repeated query runs `etcdctl` again."""
-        self._tools = tools
+        self.tools = tools
         self._known = known or {}
         self._client_pod = ClientPod(tools)
         self._turns: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
@@ -103,12 +103,12 @@ class EtcdClient:
         client Pod that is cut off from the members cannot make them look failed. The exec goes through the API server
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
         """
-        limit = seconds or self._tools.settings.command_timeout_seconds
+        limit = seconds or self.tools.settings.command_timeout_seconds
         if isinstance(place, Target) and needs_client_pod(place, arguments):
             return await self._run_as_root(place, pod, arguments, endpoint, limit)
         access = self._access(place, arguments)
         command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
-        answer = await self._tools.cluster.execute(
+        answer = await self.tools.cluster.execute(
             place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
         )
         if not _needs_root(place, answer):
@@ -135,26 +135,26 @@ class EtcdClient:
 
         limit = seconds + EXEC_MARGIN_SECONDS
         if trial := _trial_client(place):
-            return await self._tools.cluster.execute(
+            return await self.tools.cluster.execute(
                 place.user_cluster, trial.pod, CONTAINER, command(trial.access), seconds=limit
             )
         if not isinstance(place, Target):
             raise NotStarted("there is no client Pod")
-        access = access_in_client_pod(place, self._tools.settings)
+        access = access_in_client_pod(place, self.tools.settings)
         return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
 
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
         """Return the `kubectl exec` command line with which a person does the same as `run`."""
         access, where = self._access(place, arguments), f"{pod} -c {place.container}"
         if isinstance(place, Target) and needs_client_pod(place, arguments):
-            where = f"{client_pod_name(self._tools.settings)} -c {CONTAINER}"
+            where = f"{client_pod_name(self.tools.settings)} -c {CONTAINER}"
         command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
         return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
 
     def _access(self, place: Place, arguments: list[str]) -> EtcdctlAccess:
         if isinstance(place, Target) and needs_client_pod(place, arguments):
-            return access_in_client_pod(place, self._tools.settings)
-        return place.etcdctl or documented_access(self._tools.settings)
+            return access_in_client_pod(place, self.tools.settings)
+        return place.etcdctl or documented_access(self.tools.settings)
 
     async def run_in_any(
         self, target: ReplacementTarget, arguments: list[str], *, turn: int = 0
@@ -198,7 +198,7 @@ class EtcdClient:
         client runs such queries on demand.
         """
         answers = await gather(*(self._prefetch_pod(place, pod, asked) for pod, asked in questions.items()))
-        return EtcdClient(self._tools, {**self._known, **dict(zip(questions, answers, strict=True))})
+        return EtcdClient(self.tools, {**self._known, **dict(zip(questions, answers, strict=True))})
 
     async def prefetch_through(
         self, target: ReplacementTarget, pod: str, question: list[str], *, own: list[str] | None = None
@@ -208,7 +208,7 @@ class EtcdClient:
         Returns a client with the results. It queries a member in the member's own pod if the member did not answer
         here, or if another member answered at its URL. `own` replaces the query for the member of `pod` itself.
         """
-        tools, others = self._tools, [each for each in target.survivors if each.pod != pod]
+        tools, others = self.tools, [each for each in target.survivors if each.pod != pod]
         reachable = target.user_cluster not in tools.without_shell | tools.asked_apart
         questions = {pod: own or question} | {each.pod: question for each in others}
         allowed = not any(needs_client_pod(target, asked) for asked in questions.values())
@@ -242,10 +242,10 @@ class EtcdClient:
     async def _prefetch_pod(self, place: Place, pod: str, questions: Sequence[list[str]]) -> Known:
         if isinstance(place, ReplacementTarget):
             questions = [question for question in questions if not needs_client_pod(place, question)]
-        if len(questions) < 2 or place.user_cluster in self._tools.without_shell:
+        if len(questions) < 2 or place.user_cluster in self.tools.without_shell:
             return {}
-        access = place.etcdctl or documented_access(self._tools.settings)
-        limit, endpoint = self._tools.settings.command_timeout_seconds, access.endpoint_in(pod)
+        access = place.etcdctl or documented_access(self.tools.settings)
+        limit, endpoint = self.tools.settings.command_timeout_seconds, access.endpoint_in(pod)
         commands = [etcdctl(question, access, endpoint=endpoint, seconds=limit) for question in questions]
         keys = [tuple(question) for question in questions]
         try:
@@ -260,7 +260,7 @@ class EtcdClient:
         """Run several commands in one exec, up to the first failure; return no results if the exec cannot start."""
         try:
             async with self._turn(place, pod):
-                result = await self._tools.cluster.execute(
+                result = await self.tools.cluster.execute(
                     place.user_cluster,
                     pod,
                     place.container,
@@ -275,7 +275,7 @@ class EtcdClient:
             result = CommandResult("", "", 1)
         answers = split_results(result)
         if not answers:
-            self._tools.without_shell.add(place.user_cluster)
+            self.tools.without_shell.add(place.user_cluster)
         return answers
 
     @asynccontextmanager
@@ -300,7 +300,7 @@ class EtcdClient:
         else:
             answer = await self.ask(place, pod, ENDPOINT_STATUS, seconds=seconds)
             if place.etcdctl and place.etcdctl.has_fixed_endpoint:
-                answer = await only_of_own_member(self._tools.cluster, place.user_cluster, pod, answer)
+                answer = await only_of_own_member(self.tools.cluster, place.user_cluster, pod, answer)
         return parse_status(output_of("etcdctl endpoint status", answer))
 
     async def probe(self, place: Place, pod: str, url: str, *, seconds: float | None = None) -> CommandResult:

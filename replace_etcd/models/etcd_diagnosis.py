@@ -114,8 +114,28 @@ class Doubt(Message):
     """A clause that follows the pod's name."""
 
 
+class ActionKind(StrEnum):
+    """What cures an etcd cluster."""
+
+    NOTHING = "nothing"
+    WAIT = "wait"
+    REPAIR = "repair"
+    REPLACE = "replace"
+    ADD_MEMBERS = "add_members"
+    RESTORE = "restore"
+    DECIDE = "decide"
+    """Only a person can say which data is right, or another product manages the members."""
+
+
+class NextAction(Message):
+    """The one thing to do next about an etcd cluster, whichever command was asked."""
+
+    kind: ActionKind
+    way_out: WayOut
+
+
 class EtcdDiagnosis(Message):
-    """The failed members of one etcd cluster, and the cure for the cluster."""
+    """The failed members of one etcd cluster, the doubts about the others, and the cure for the cluster."""
 
     cure: Cure
     summary: str
@@ -125,7 +145,8 @@ class EtcdDiagnosis(Message):
     """The remedy, if the cure is not a replacement."""
     problem: IfSet[Problem | None] = None
     doubts: IfSet[list[Doubt]] = []
-    """Only if no member has failed."""
+    next: IfSet[NextAction | None] = None
+    """None in a diagnosis of release 0.3.0 or older."""
 
     @property
     def is_healthy(self) -> bool:

@@ -48,6 +48,45 @@ class Check(Message):
         return cls(name=name, verdict=verdict, evidence=evidence, way_out=str(way_out), commands=commands)
 
 
+class Findings:
+    """Collects the results of checks, in the order in which the checks ran."""
+
+    def __init__(self) -> None:
+        self.checks: list[Check] = []
+        self.may_go_on = True
+
+    def ok(self, name: str, evidence: str) -> None:
+        """Record a check that passed."""
+        self.checks.append(Check(name=name, verdict=Verdict.OK, evidence=evidence))
+
+    def warn(self, name: str, evidence: str, way_out: WayOut | str = "") -> None:
+        """Record a warning, which does not prevent the replacement."""
+        self.checks.append(Check.of(name, Verdict.WARN, evidence, way_out))
+
+    def refuse(self, name: str, evidence: str, way_out: WayOut | str, *, fatal: bool = False) -> None:
+        """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
+        self.checks.append(Check.of(name, Verdict.REFUSE, evidence, way_out))
+        self.may_go_on = self.may_go_on and not fatal
+
+    @property
+    def refused(self) -> bool:
+        """Whether any check refuses."""
+        return any(check.verdict is Verdict.REFUSE for check in self.checks)
+
+    @property
+    def summary(self) -> str:
+        """The number of checks with each verdict, such as "20 ok, 1 warn"."""
+        counts = {verdict: sum(check.verdict is verdict for check in self.checks) for verdict in Verdict}
+        return ", ".join(f"{count} {verdict.value}" for verdict, count in counts.items() if count)
+
+    def judge(self, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> None:
+        """Record a check that passed if `holds` is true, and a refusal otherwise."""
+        if holds:
+            self.ok(name, evidence)
+        else:
+            self.refuse(name, evidence, way_out)
+
+
 class Member(Message):
     """An entry of etcd's member list. The ID is hexadecimal text, because many JSON readers round 64-bit numbers."""
 

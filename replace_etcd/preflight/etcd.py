@@ -1,91 +1,80 @@
-"""Preflight: confirms with etcd that exactly one member has failed, and that the survivors tolerate its removal."""
+"""Preflight: observes the etcd, and checks that a majority serves and that exactly one member has failed."""
 
-import time
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
-from replace_etcd.diagnosis.collect import ask_majority
-from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.majority import largest_group_with_leader
-from replace_etcd.diagnosis.remedies import REMEDIES
-from replace_etcd.errors import CommandFailed
+from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.judge import NO_LEADER, diagnose
+from replace_etcd.diagnosis.membership import after_pods_left
+from replace_etcd.diagnosis.remedies import REMEDIES, way_to_ask
+from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
-from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, USER_LIST, MemberStatus
-from replace_etcd.etcd.health import ClusterHealth, prefetch_with_hashes
-from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS, Survivors, container_runs
-from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.pods.missing_pod import missing_pods, way_to_create, why_missing
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.observe import WaitLimits, observe
+from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.preflight.credentials.certificates import check_certificates
-from replace_etcd.preflight.credentials.etcd_access import refuse_without_leader, require_majority, way_out
-from replace_etcd.preflight.members.cause import (
-    check_cause,
-    refuse_if_majority_is_kept_apart,
-    refuse_if_no_member_is_the_cause,
-)
-from replace_etcd.preflight.members.examination import Examination, WaitLimits, examine
+from replace_etcd.preflight.members.cause import NAME as CAUSE
 from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
 from replace_etcd.preflight.members.recent_starts import check_starts
-from replace_etcd.preflight.members.survivors import (
-    check_alarms,
-    check_hashes,
-    check_snapshot,
-    check_statuses,
-    may_administer,
-)
-from replace_etcd.preflight.members.version import check_etcd_version
 from replace_etcd.preflight.members_left import refuse_if_members_left
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.missing_pods import refuse_missing_pods, wait_for_missing_pods
 from replace_etcd.preflight.storage.new_volume import is_volume_lost
 from replace_etcd.preflight.trial_client import start_trial_client
 from replace_etcd.runtime.gather import gather
+from replace_etcd.step import report_progress
 
-ANSWER_SECONDS = 5
-SLOW_ANSWER_SECONDS = 10.0
-ELECTION_SECONDS = 15.0  # an election takes one to two election time-outs, 1 s each by default
-START_SECONDS = 25.0  # the kubelet pauses 10 s, then 20 s, before it restarts a container
-DEFRAGMENTATION_SECONDS = 45.0
-ASK_AGAIN_SECONDS = 0.5
-SILENT = "the failed member is silent"
+LIMITS = WaitLimits(answer=5, slow_answer=10.0, election=15.0, start=25.0, defragmentation=45.0, pause=0.5)
+"""An election takes one or two seconds. The kubelet pauses 10 s, then 20 s, before it restarts a container."""
+CREATED_SECONDS = 10.0
+"""How long to wait for a missing pod. It may just have been deleted, or its creation may just have been unblocked."""
+ACCESS = "access to etcd"
+TOO_SLOW = (
+    "the members answer too slowly, but may still have a quorum: check the load and the disks of their nodes"
+)
 
 
 async def check_etcd(state: PreflightState) -> None:
-    """Query every member, diagnose the cluster, and identify the one member to replace."""
-    await wait_for_missing_pods(state)
-    limits = WaitLimits(
-        ANSWER_SECONDS,
-        SLOW_ANSWER_SECONDS,
-        ELECTION_SECONDS,
-        START_SECONDS,
-        DEFRAGMENTATION_SECONDS,
-        ASK_AGAIN_SECONDS,
+    """Observe the etcd, and identify the one member to replace."""
+    await gather(*(_wait_for_pod(state, name) for name in missing_pods(state.stateful_set, state.pods)))
+    patience = partial(_patience, is_resumed=state.record is not None)
+    as_root = partial(start_trial_client, state)
+    await check_members(
+        state, await observe(state.tools, state.objects, LIMITS, patience=patience, as_root=as_root)
     )
-    state.etcdctl, *_ = accesses(state.etcd_container, state.tools.settings, state.namespace)
-    certificates, found = await gather(
-        check_certificates(state),
-        examine(state, limits, is_resumed=state.record is not None, on_denial=start_trial_client),
-    )
-    evidence = replace(found.evidence, certificates=certificates)
-    state.evidence, state.diagnosis = evidence, diagnose(evidence)
-    state.statuses = largest_group_with_leader(found.health.statuses)
-    if not state.findings.may_go_on and state.diagnosis.cure is not Cure.RESTORE:  # nobody can ask as root
+
+
+async def check_members(state: PreflightState, observed: Observation) -> None:
+    """Refuse unless a majority serves; then find the failed member, and where an earlier run has stopped."""
+    state.adopt(observed)
+    state.statuses, diagnosis = observed.following, diagnose(observed)
+    check_certificates(state, observed)
+    if not state.findings.may_go_on and diagnosis.cure is not Cure.RESTORE:  # nobody can ask as root
         return
-    if (
-        _refuse_locked_database(state, found)
-        or await refuse_if_members_left(state)
-        or refuse_if_majority_is_kept_apart(state)
-        or not await require_majority(state, found.health)
-        or not await _list_members(state)
-    ):
+    if _refuse_locked_database(state, observed) or await refuse_if_members_left(state, observed):
         return
-    view = await ask_majority(state.etcd or Survivors(state.tools), state, _voter_pods(state), state.members)
-    state.evidence = replace(evidence, majority=view)
-    state.diagnosis = diagnose(state.evidence)
-    if await refuse_missing_pods(state):
+    if len(state.statuses) < observed.quorum:
+        state.findings.refuse(*_why_no_majority(state, observed, diagnosis), fatal=True)
         return
-    health = _without_wrong_members(state, found.health)
-    refuse_if_no_member_is_the_cause(state)
+    _report_access(state, observed)
+    if not _check_member_list(state, observed) or await _refuse_missing_pods(state):
+        return
+    if diagnosis.way_out and not diagnosis.failed and state.record is None:  # such as a NOSPACE alarm
+        state.findings.refuse(CAUSE, diagnosis.summary, state.advice)
+    # A member that is outside the majority, or has different data, counts like a member that does not answer.
+    different = {member.pod for member in diagnosis.failed if member.cause is Cause.DIFFERENT_DATA}
+    state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
+    wrong = {
+        pod: CommandOutcome(value=each)
+        for pod, each in observed.statuses.items()
+        if pod not in state.statuses
+    }
+    health = ClusterHealth(state.statuses, observed.health.silent | wrong)
     state.volume_is_lost = await is_volume_lost(state, health.silent)
     if not find_failed_member(state, health):
         check_member_names(state)
@@ -95,121 +84,140 @@ async def check_etcd(state: PreflightState) -> None:
         check_starts(state)
 
 
-def _refuse_locked_database(state: PreflightState, found: Examination) -> bool:
-    if not found.locked:
+async def _wait_for_pod(state: PreflightState, name: str) -> None:
+    report_progress(f"waiting until the StatefulSet has created pod {name}")
+    with suppress(NotYet):
+        cluster = state.tools.cluster
+        if pod := await cluster.wait_for(POD, name, state.namespace, bool, seconds=CREATED_SECONDS):
+            state.pods[name] = pod
+
+
+def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) -> float:
+    """Return for how long further queries may change the diagnosis, and report what is awaited.
+
+    A resumed run does not wait for the failed replica, because the replacement itself stopped or started its pod.
+    """
+    diagnosis = diagnose(observed)
+    if observed.locked:
+        waits = [
+            (
+                limits.defragmentation,
+                f"{', '.join(observed.locked)}, whose database a defragmentation has locked",
+            )
+        ]
+    elif not observed.has_majority:
+        may_answer = any(each.is_running and each.answer and not each.status for each in observed.members)
+        is_denied = observed.health.denied and diagnosis.cure is Cure.UNKNOWN
+        seconds = limits.start if may_answer else limits.election
+        waits = [] if is_denied else [(seconds, "a majority that follows one leader")]
+    elif replace(observed.health, statuses=observed.following).leader is None:
+        waits = [(limits.election, "an election")]
+    else:
+        failed = [] if is_resumed else diagnosis.failed
+        waits = [(_until_conclusive(each, observed.member(each.pod), limits), str(each)) for each in failed]
+    seconds, awaited = max(waits, default=(0.0, ""))
+    if seconds:
+        report_progress(f"waiting for {awaited}")
+    return seconds
+
+
+def _until_conclusive(failed: MemberDiagnosis, member: MemberEvidence, limits: WaitLimits) -> float:
+    """Return for how many seconds the diagnosis of one member may still change by itself."""
+    if failed.cause.cure is Cure.WAIT:
+        return limits.start
+    if member.is_running and failed.cause.cure is Cure.REPAIR:
+        return limits.election
+    # A leader that has just been cut off reports itself as the leader until its election timeout expires.
+    may_step_down = member.status is not None and failed.cause is Cause.OTHER_CLUSTER
+    # These causes are inferred from missing log lines, which a container that has just started may still write.
+    may_log_more = failed.cause in (Cause.CONTAINER, Cause.UNKNOWN_ERROR)
+    return limits.election / 3 if may_step_down or may_log_more else 0.0
+
+
+def _refuse_locked_database(state: PreflightState, observed: Observation) -> bool:
+    if not observed.locked:
         state.findings.ok("defragmentation", "no member is defragmenting")
         return False
     evidence = (
-        f"{', '.join(found.locked)} answers `member list` but not `endpoint status`: its database is locked, as during"
-        " a defragmentation"
+        f"{', '.join(observed.locked)} answers `member list` but not `endpoint status`: its database is locked,"
+        " as during a defragmentation"
     )
     state.findings.refuse("defragmentation", evidence, REMEDIES[Cause.BUSY], fatal=True)
     return True
 
 
-def _voter_pods(state: PreflightState) -> list[str]:
-    """Return the pods of the majority's voters. Learners are left out, because they do not serve `member list`."""
-    return [pod for pod, status in state.statuses.items() if not status.learner]
-
-
-async def _list_members(state: PreflightState) -> bool:
-    """Read the member list from each voter, and return whether that succeeded.
-
-    The same exec also runs the commands whose results later checks need.
-    """
-    voting = _voter_pods(state)
-    questions = {pod: [MEMBER_LIST] for pod in voting}
-    questions[voting[0]] += [ALARM_LIST, USER_LIST]
-    etcd = state.etcd = await prefetch_with_hashes(Survivors(state.tools), state, questions)
-    try:
-        lists = await gather(*(etcd.members_by(state, pod) for pod in voting))
-    except CommandFailed as error:
-        health = ClusterHealth(state.statuses)
-        if denial_in(str(error)):
-            state.findings.refuse("authentication", str(error), way_out([str(error)]), fatal=True)
-            return False
-        if health.leader is None:  # `member list` needs a quorum of all listed members
-            refuse_without_leader(state, health)
-            return False
-        raise
-    state.members = lists[0]
-    agreed = all(members == state.members for members in lists)
-    state.findings.judge(
-        "member list",
-        agreed,
-        describe_members(state.members),
-        "wait until all survivors report the same member list",
+def _why_no_majority(
+    state: PreflightState, observed: Observation, diagnosis: EtcdDiagnosis
+) -> tuple[str, str, WayOut | str]:
+    """Return the refusal. It reports a lost quorum only if the members were asked, and have not answered."""
+    health = observed.health
+    evidence = f"{len(health.statuses)} of {observed.voters} members answer"
+    if diagnosis.cure is Cure.REPAIR:  # expired certificates, a cluster that never formed, or a scale-down
+        return CAUSE, diagnosis.summary, state.advice
+    if diagnosis.cure is Cure.RESTORE and len(health.statuses) >= observed.quorum:
+        return "leader", _without_leader(observed), state.advice
+    if diagnosis.cure is Cure.RESTORE:
+        down = replace(
+            health, silent={pod: each for pod, each in health.silent.items() if not each.is_denied}
+        )
+        evidence = f"{len(health.statuses) + len(health.denied)} of {observed.voters} members answer"
+        evidence += f", so the quorum is lost; no answer from {down.why_silent or 'the missing pods'}"
+        return "exactly one failed member", evidence, state.advice
+    if not_asked := {m.name: m.answer.words for m in observed.members if m.answer and m.could_not_be_asked}:
+        said = list(dict.fromkeys(not_asked.values()))
+        return (
+            ACCESS,
+            f"{evidence}; {', '.join(not_asked)} could not be asked: {'; '.join(said)}",
+            way_to_ask(said),
+        )
+    return (
+        ACCESS,
+        f"{evidence} and follow {health.followed}, which gives no status: {health.why_silent}",
+        TOO_SLOW,
     )
-    return True
 
 
-def _without_wrong_members(state: PreflightState, health: ClusterHealth) -> ClusterHealth:
-    """Count a member that is outside the majority, or has different data, like a member that does not answer."""
-    failed = state.diagnosis.failed if state.diagnosis else []
-    different = {member.pod for member in failed if member.cause is Cause.DIFFERENT_DATA}
-    state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
-    wrong = {
-        pod: CommandOutcome(value=status)
-        for pod, status in health.statuses.items()
-        if pod not in state.statuses
-    }
-    return ClusterHealth(state.statuses, health.silent | wrong)
+def _without_leader(observed: Observation) -> str:
+    return (
+        f"{len(observed.statuses)} of {observed.voters} members answer and follow {observed.health.followed}, so the"
+        " member list cannot be read; either the leader election is failing, or an added member has not started and"
+        " counts toward the quorum"
+    )
 
 
-async def check_silence(state: PreflightState) -> None:
-    """Confirm from a survivor that the failed member does not answer, then check the cause of its failure."""
-    has_answered = state.evidence is not None and state.replica in state.evidence.statuses
-    if not state.is_removed and not has_answered:
-        await _ask_from_a_survivor(state)
-    check_cause(state)
+def _report_access(state: PreflightState, observed: Observation) -> None:
+    if access := observed.etcdctl:
+        files = "without TLS" if access.endpoint.startswith("http://") else access.cert
+        if access.skips_verification:
+            files = "with a server certificate that cannot be verified (--auto-tls)"
+        cleared = f"; variables unset: {', '.join(access.clear)}" if access.clear else ""
+        endpoint = "each pod's ETCDCTL_ENDPOINTS" if access.has_fixed_endpoint else access.endpoint
+        state.findings.ok(ACCESS, f"etcdctl at {endpoint}, {files}{cleared}")
 
 
-async def _ask_from_a_survivor(state: PreflightState) -> None:
-    """Probe the failed member's client URLs from a survivor, and refuse if the member answers.
-
-    A member may be serving although an exec into its own pod fails. Probing a dead member takes the whole timeout. If
-    the container was not running, the member is already known to have been down at the first query, so a shorter probe
-    is enough to detect a recovery.
-    """
-    survivors = Survivors(state.tools)
-    runs = container_runs(state.pods[state.replica], state.container)
-    seconds = PROBE_SECONDS if runs else LAST_PROBE_SECONDS
-    state.asked_in_vain_at = time.monotonic() if runs else state.asked_at
-    for url in state.failed_member.client_urls:
-        try:
-            status = await survivors.status(state, state.survivors[0].pod, endpoint=url, seconds=seconds)
-        except CommandFailed as error:
-            if denial_in(str(error)):
-                evidence = f"{url} answers, but denies its status: {error}"
-                state.findings.refuse(SILENT, evidence, way_out([str(error)]))
-                return
-            if state.cause is Cause.NOT_ASKED:
-                _diagnose_again(state, CommandOutcome(error=error))
-            continue
-        if status.member_id == state.failed_member.id:
-            _diagnose_again(state, CommandOutcome(value=status))
-            state.findings.refuse(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
-            return
-    state.findings.ok(SILENT, "a probe from a survivor confirms that the failed member does not answer")
+def _check_member_list(state: PreflightState, observed: Observation) -> bool:
+    """Return whether the voters have listed the members, and every member has a pod."""
+    error, findings = observed.majority.why_no_members, state.findings
+    if isinstance(error, CommandFailed) and denial_in(str(error)):
+        findings.refuse("authentication", str(error), way_to_ask([str(error)]), fatal=True)
+    elif isinstance(error, CommandFailed) and ClusterHealth(state.statuses).leader is None:
+        findings.refuse("leader", _without_leader(observed), NO_LEADER, fatal=True)  # the list needs a quorum
+    elif error:
+        raise error
+    elif observed.members_without_pod:
+        findings.refuse("every member has a pod", *after_pods_left(observed), fatal=True)
+    else:
+        way_out = "wait until all survivors report the same member list"
+        findings.judge("member list", observed.majority.is_agreed, describe_members(state.members), way_out)
+    return findings.may_go_on
 
 
-def _diagnose_again(state: PreflightState, answer: CommandOutcome[MemberStatus]) -> None:
-    if state.evidence is not None:
-        members = [
-            replace(each, answer=answer) if each.name == state.replica else each
-            for each in state.evidence.members
-        ]
-        state.evidence = replace(state.evidence, members=members)
-        state.diagnosis = diagnose(state.evidence)
-
-
-async def check_survivors(state: PreflightState) -> None:
-    """Check that the survivors keep the quorum without the failed member, and that they have the same data."""
-    first, etcd = state.survivors[0].pod, state.etcd or Survivors(state.tools)
-    alarms = state.evidence.majority.alarms if state.evidence else None
-    check_statuses(state)
-    check_alarms(state, await etcd.alarms_by(state, first) if alarms is None else alarms)
-    check_etcd_version(state.statuses.values(), state.findings)
-    if await may_administer(state, etcd, first):
-        await check_hashes(state, etcd)
-    check_snapshot(state)
+async def _refuse_missing_pods(state: PreflightState) -> bool:
+    """A member must not be removed while its pod is missing."""
+    if missing := missing_pods(state.stateful_set, state.pods):
+        reasons = await gather(*(why_missing(state.tools.cluster, state.namespace, pod) for pod in missing))
+        way_out = way_to_create(state.namespace, missing[0]).model_copy(
+            update={"afterwards": "then start again"}
+        )
+        state.findings.refuse("every replica has a pod", "; ".join(reasons), way_out, fatal=True)
+    return bool(missing)

@@ -7,25 +7,20 @@ single member until the voter has started. So one pod starts etcd without the sc
 
 import shlex
 
-from replace_etcd.diagnosis.members_left import (
-    WHICH_DATA,
-    add_by_recovery,
-    pods_that_left,
-    recovery_adds_members,
-)
+from replace_etcd.diagnosis.membership import WHICH_DATA, pods_that_left, recovery_adds_members
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, expects_entrypoint, usual_start
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import NotRead, read_entrypoint
+from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.members.membership import (
     command_for_people,
     initial_cluster_then,
     listed_by_template,
 )
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.image_files import NotRead
-from replace_etcd.preflight.stateful_set.image_scripts import read_entrypoint
 
 NAME = "members that have left"
 BY_HAND = (
@@ -35,21 +30,17 @@ BY_HAND = (
 PROMOTION_TRIES = 150
 
 
-async def refuse_if_members_left(state: PreflightState) -> bool:
+async def refuse_if_members_left(state: PreflightState, observed: Observation) -> bool:
     """Refuse if the voters that are left are no majority of the pods, and return whether that is so."""
-    if state.evidence is None or state.diagnosis is None:
+    if not (left := pods_that_left(observed, state.statuses)):
         return False
-    left = pods_that_left(state.evidence, state.statuses)
-    if not left:
-        return False
-    state.members = state.evidence.majority.members or []
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in left}
     begun = [pod for pod in left if any(belongs_to(member, pod) for member in state.members)]
     state.replica = (begun or left)[0]
     state.failed_member = listed_by_template(state)
     way_out: WayOut | str = BY_HAND
     if recovery_adds_members(state.stateful_set, state.etcd_container):
-        way_out = add_by_recovery(state.stateful_set)
+        way_out = state.advice
     elif await _knows_how(state):
         way_out = _add_as_learner(state, is_listed=bool(begun))
     evidence = (
@@ -64,7 +55,7 @@ async def _knows_how(state: PreflightState) -> bool:
     if not state.failed_member.peer_urls or not expects_entrypoint(state.stateful_set, state.etcd_container):
         return False
     try:
-        return bool(await read_entrypoint(state, state.statuses))
+        return bool(await read_entrypoint(state.tools.cluster, state.objects, state.statuses))
     except NotRead:
         return False
 

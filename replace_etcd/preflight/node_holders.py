@@ -11,8 +11,9 @@ from replace_etcd.kubernetes.edits.cordon import (
 from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.record.node_holders import Holder, HolderState, examine_holder, holder_names
 from replace_etcd.toolbox import Toolbox
 

@@ -1,8 +1,8 @@
 """Preflight, first part: checks the admin cluster, the user cluster, and the Kubernetes objects of its etcd."""
 
 from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
+from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.judge import recover_instead
-from replace_etcd.diagnosis.scaled_down import claims_without_replica, way_to_scale_back
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
@@ -38,15 +38,15 @@ from replace_etcd.kubernetes.shapes.user_cluster import unclear_conditions, work
 from replace_etcd.kubernetes.shapes.variables import in_template
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.lookup import find_stateful_set
+from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.credentials.root_identity import check_client_secret
 from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.budget import check_budget
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace, warn_of_unknown_owners
-from replace_etcd.preflight.stateful_set.etcd_start import check_etcd_start
 from replace_etcd.preflight.stateful_set.field_managers import check_managers
-from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.preflight.stateful_set.versions import check_versions
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 
@@ -76,7 +76,7 @@ async def check_objects(state: PreflightState) -> None:
 async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> None:
     """Judge the StatefulSet as it is written. `discover`, `survey` and `doctor` run this too, so all commands agree.
 
-    The pods only matter as proof that an option which looks wrong does work: see `survey.hosted_etcds`.
+    The pods only matter as proof that an option which looks wrong does work: see `template.judge`.
     """
     findings, stateful_set = state.findings, state.stateful_set
     if refuse_if_others_replace(state, stateful_set):
@@ -87,7 +87,7 @@ async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> No
         findings.refuse("StatefulSet", recovery.evidence, recovery.way_out, fatal=True)
         return
     if why := too_few(stateful_set["spec"]["replicas"]):
-        await _refuse_too_few(state, why)
+        await _refuse_too_few(state, why, with_pods=with_pods)
         return
     if with_pods:
         pods = await state.tools.cluster.find(POD, state.namespace)  # later checks need all of them
@@ -99,7 +99,7 @@ async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> No
         check_managers(state)
         warn_of_unknown_owners(state)
         await run_check(state, _copy_of_config_map)
-        await check_etcd_start(state)
+        check_etcd_start(findings, state.objects, state.joining)
 
 
 def _settle_checks_of_vendor(state: PreflightState) -> None:
@@ -121,15 +121,15 @@ def _settle_checks_of_vendor(state: PreflightState) -> None:
         state.findings.warn("user cluster", f"there is no {owner} that says whether this is kubeception")
 
 
-async def _refuse_too_few(state: PreflightState, why: str) -> None:
-    """Refuse a StatefulSet with too few replicas. If it was scaled down, the remedy is to scale it up again."""
-    evidence, way_out = (
-        f"{state.namespace}/{state.stateful_set_name}: {why}",
-        recover_instead(state.stateful_set),
+async def _refuse_too_few(state: PreflightState, why: str, *, with_pods: bool) -> None:
+    """Refuse a StatefulSet with too few replicas. Only its members show what helps instead."""
+    way_out = recover_instead(state.stateful_set)
+    if with_pods:
+        state.adopt(await observe(state.tools, await read_objects(state.tools, state.stateful_set)))
+        way_out = state.advice
+    state.findings.refuse(
+        "StatefulSet", f"{state.namespace}/{state.stateful_set_name}: {why}", way_out, fatal=True
     )
-    if claims := await claims_without_replica(state.tools.cluster, state.stateful_set):
-        evidence, way_out = way_to_scale_back(state.stateful_set, claims)
-    state.findings.refuse("StatefulSet", evidence, way_out, fatal=True)
 
 
 async def _find_stateful_set(state: PreflightState) -> Object | None:

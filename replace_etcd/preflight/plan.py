@@ -6,16 +6,16 @@ from typing import Any
 
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
-from replace_etcd.models.plan import Check, Plan, Verdict
+from replace_etcd.models.plan import Plan
 from replace_etcd.models.request import DrainMode
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.credentials.certificates import required_validity
-from replace_etcd.preflight.etcd import check_etcd, check_survivors
+from replace_etcd.preflight.etcd import check_etcd
 from replace_etcd.preflight.members.resume import original_flag
+from replace_etcd.preflight.members.survivors import check_survivors
 from replace_etcd.preflight.objects import check_objects
-from replace_etcd.preflight.pods.utility_image import utility_image_fields
 from replace_etcd.preflight.state import (
     PreflightCheck,
     PreflightState,
@@ -87,7 +87,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         node_hostname=(node["metadata"].get("labels") or {}).get(HOSTNAME, ""),
         tolerations=state.pods[state.replica]["spec"].get("tolerations") or [],
         pull_secrets=state.pods[state.replica]["spec"].get("imagePullSecrets") or [],
-        **utility_image_fields(state),
+        **state.utility_image_fields,
         database_bytes=max(state.statuses[survivor.pod].db_size for survivor in state.survivors),
         node_ready=state.node_ready,
         volume_can_move=state.volume_can_move,
@@ -154,9 +154,3 @@ def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
     names = {"pod_fields", "image_user", "resources", "database_bytes"}
     # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.
     return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})
-
-
-def summary(checks: list[Check]) -> str:
-    """Return the number of checks with each verdict as text, such as "20 ok, 1 warn"."""
-    counts = {verdict: sum(check.verdict is verdict for check in checks) for verdict in Verdict}
-    return ", ".join(f"{count} {verdict.value}" for verdict, count in counts.items() if count)

@@ -1,11 +1,12 @@
-"""The state that the preflight checks share: their verdicts, and the objects that they have read so far."""
+"""The plan of a replacement while it is being made: what was observed, the verdicts, and the target so far."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import Any
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.evidence import Evidence
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import (
     ClusterError,
     Conflict,
@@ -15,9 +16,9 @@ from replace_etcd.errors import (
     Unauthenticated,
     Unreachable,
 )
-from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import MemberStatus, joins_as_learner
+from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
@@ -26,46 +27,15 @@ from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, DrainedPod, Member, Resume, Verdict
+from replace_etcd.models.plan import DrainedPod, Findings, Member, Resume
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import EtcdctlAccess, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import NO_PROGRAM
+from replace_etcd.observation.value import Observation, of_objects
 from replace_etcd.toolbox import Toolbox
-
-
-class Findings:
-    """Collects the results of checks, in the order in which the checks ran."""
-
-    def __init__(self) -> None:
-        self.checks: list[Check] = []
-        self.may_go_on = True
-
-    def ok(self, name: str, evidence: str) -> None:
-        """Record a check that passed."""
-        self.checks.append(Check(name=name, verdict=Verdict.OK, evidence=evidence))
-
-    def warn(self, name: str, evidence: str, way_out: WayOut | str = "") -> None:
-        """Record a warning, which does not prevent the replacement."""
-        self.checks.append(Check.of(name, Verdict.WARN, evidence, way_out))
-
-    def refuse(self, name: str, evidence: str, way_out: WayOut | str, *, fatal: bool = False) -> None:
-        """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
-        self.checks.append(Check.of(name, Verdict.REFUSE, evidence, way_out))
-        self.may_go_on = self.may_go_on and not fatal
-
-    @property
-    def refused(self) -> bool:
-        """Whether any check refuses."""
-        return any(check.verdict is Verdict.REFUSE for check in self.checks)
-
-    def judge(self, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> None:
-        """Record a check that passed if `holds` is true, and a refusal otherwise."""
-        if holds:
-            self.ok(name, evidence)
-        else:
-            self.refuse(name, evidence, way_out)
 
 
 @dataclass
@@ -91,9 +61,8 @@ class PreflightState:
     """The name of the PodDisruptionBudget, or the name for a temporary PDB if none exists."""
     service_to_widen: str = ""
     """The headless Service, if it must publish the addresses of pods that are not Ready during the replacement."""
-    etcd: EtcdClient | None = None
-    """The client that read the member lists. It keeps the other answers that were fetched together with them."""
-    evidence: Evidence | None = None
+    observed: Observation | None = None
+    """Set by `adopt`, once the members were asked."""
     diagnosis: EtcdDiagnosis | None = None
     members: list[Member] = field(default_factory=list)
     statuses: dict[str, MemberStatus] = field(default_factory=dict)
@@ -152,6 +121,37 @@ class PreflightState:
     patient: bool = False
     """Whether the activity will be retried. A transient error then fails the attempt instead of causing a refusal."""
 
+    def adopt(self, observed: Observation) -> None:
+        """Base the later checks on this observation."""
+        self.observed, self.diagnosis = observed, assess(observed)
+        self.pods, self.etcdctl, self.asked_at = (
+            self.pods | observed.pods,
+            observed.etcdctl,
+            observed.asked_at,
+        )
+        self.members, read = observed.majority.members or [], observed.certificates_in_pods
+        has_no_cat = not read.found and any(NO_PROGRAM in error for error in read.errors)
+        self.unread_certificates = read.paths if has_no_cat else []
+
+    @property
+    def objects(self) -> Observation:
+        """What Kubernetes has of the etcd, without the members' answers."""
+        found = of_objects(self.stateful_set, self.container, self.config_maps, self.pods)
+        return replace(found, etcdctl=self.etcdctl)
+
+    @property
+    def advice(self) -> WayOut:
+        """The next action, as every command gives it."""
+        action = assess(self.observed or self.objects).next
+        assert action is not None  # noqa: S101 - `assess` sets it
+        return action.way_out
+
+    @property
+    def utility_image_fields(self) -> dict[str, Any]:
+        """The target's fields that describe the utility Pod."""
+        pods = [self.pods[survivor.pod] for survivor in self.survivors]
+        return utility_image_fields(self.stateful_set, self.etcd_container, pods, self.tools.settings)
+
     @property
     def joining(self) -> Joining:
         """Who adds the new member, and what follows from that."""
@@ -192,7 +192,7 @@ class PreflightState:
         earlier = self.record.target if self.record else None
         if earlier is not None and earlier.replica == self.replica and earlier.is_proved_wrong:
             return self.is_removed or earlier.member_id == self.failed_member.id
-        answers = self.evidence is not None and self.replica in self.evidence.statuses
+        answers = self.observed is not None and self.replica in self.observed.statuses
         return answers and self.cause in (Cause.OTHER_CLUSTER, Cause.NEWER_DATA, Cause.DIFFERENT_DATA)
 
     @property
@@ -277,3 +277,15 @@ async def run_check(state: PreflightState, *parts: PreflightCheck, fatal: bool =
             )
         if not state.findings.may_go_on:
             return
+
+
+def refuse_unless_removed(state: PreflightState, name: str, evidence: str, way_out: WayOut | str) -> None:
+    """Refuse to remove a member whose successor would not start. After the removal a refusal helps nobody, so warn."""
+    (state.findings.warn if state.is_removed else state.findings.refuse)(name, evidence, way_out)
+
+
+def report_check_error(state: PreflightState, name: str, error: ReplacementError) -> None:
+    """Report a check that failed with an error; raise a transient error instead, so that the preflight is retried."""
+    if is_transient(state, error):
+        raise error
+    refuse_unless_removed(state, name, f"could not be checked: {error}", "fix this error, then start again")

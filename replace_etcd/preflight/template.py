@@ -1,28 +1,92 @@
-"""Runs the preflight's later checks on the pod template alone, for `discover`, `survey` and `doctor`.
+"""Runs the preflight's checks on a StatefulSet and its pod template alone, for `discover`, `survey` and `doctor`.
 
-`plan` runs the same checks once it knows the failed pod. Here a pod built from the template takes its place.
+`plan` runs the later checks once it knows the failed pod. Here a pod built from the template takes its place.
 A verdict that depends on a file in the image or on another object is not guessed, but returned as a condition.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
+from replace_etcd.cluster import Object
+from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_on
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.members.joining import check_joining
+from replace_etcd.preflight.objects import check_manifest
 from replace_etcd.preflight.pods.new_pod import check_template_of_new_pod
-from replace_etcd.preflight.state import Findings, PreflightState, run_check
+from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.new_member import check_new_member
 from replace_etcd.preflight.storage.pod_volume import check_pod_volume_of_template
+from replace_etcd.toolbox import Toolbox
 
 
-async def check_template(state: PreflightState) -> list[str]:
+@dataclass(frozen=True)
+class Judgement:
+    """An etcd with the reason why no member can be replaced, and the preflight's state with its checks."""
+
+    etcd: HostedEtcd
+    state: PreflightState
+
+
+async def describe(tools: Toolbox, stateful_set: Object) -> HostedEtcd | None:
+    """Describe the etcd of a StatefulSet, with the reason why no member can be replaced; None if it runs no etcd."""
+    judged = await judge(tools, stateful_set)
+    return judged.etcd if judged else None
+
+
+async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = False) -> Judgement | None:
+    """Judge a StatefulSet with the preflight's checks of the manifest and the template; None if it does not run etcd.
+
+    A search of hundreds of StatefulSets cannot read all their pods. So the pods are read only to confirm a refusal, and
+    the checks are skipped if the description has a reason to refuse already, unless `with_remedy`.
+    """
+    if (etcd := read_etcd(stateful_set)) is None:
+        return None
+    config_maps = await read_config_maps(
+        tools.cluster,
+        etcd.namespace,
+        [stateful_set["spec"]["template"]["spec"]],
+        etcd.container,
+        first_pod=first_pod(stateful_set),
+    )
+    etcd = (read_etcd(stateful_set, config_maps) if config_maps.found or config_maps.unread else None) or etcd
+    state = replace(manifest_state(tools, stateful_set), container=etcd.container, config_maps=config_maps)
+    conditions = await _check(state, with_pods=False) if with_remedy or not etcd.why_not else []
+    if state.findings.refused and not etcd.why_not:
+        with suppress(Forbidden):  # the refusal stands: the preflight needs this permission, too
+            confirmed = replace(state, findings=Findings())
+            conditions = await _check(confirmed, with_pods=True)
+            state = confirmed
+    refusals = [check.evidence for check in state.findings.checks if check.verdict is Verdict.REFUSE]
+    verdict = {
+        "why_not": etcd.why_not or "; ".join(refusals),
+        "provided_that": ", and ".join(filter(None, [etcd.provided_that, *conditions])),
+    }
+    return Judgement(etcd.model_copy(update=verdict), state)
+
+
+async def _check(state: PreflightState, *, with_pods: bool) -> list[str]:
+    await check_manifest(state, with_pods=with_pods)
+    return await _check_template(state) if state.findings.may_go_on else []
+
+
+def manifest_state(tools: Toolbox, stateful_set: Object) -> PreflightState:
+    """Return the state with which `check_manifest` starts, for a request with the default options."""
+    request = ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"])
+    return PreflightState(tools, request, Findings(), stateful_set)
+
+
+async def _check_template(state: PreflightState) -> list[str]:
     """Add the refusals that hold for every member. Return the conditions that only `plan` can check."""
     assumed = _with_new_pod(state)
     await run_check(

@@ -22,13 +22,12 @@ from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, content
 from replace_etcd.kubernetes.pods.wipe import TOOLS, old_data_on_volume
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.node import check_node
 from replace_etcd.preflight.plan import run_checks, target_of
 from replace_etcd.preflight.pods.admission import admit_pods
-from replace_etcd.preflight.pods.utility_image import NAME as IMAGE
-from replace_etcd.preflight.pods.utility_image import check_image_on_node
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.volume import (
     ANOTHER_IMAGE,
     EXEC_SECONDS,
@@ -38,8 +37,10 @@ from replace_etcd.preflight.storage.volume import (
     read_contents,
     try_volume,
 )
+from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from replace_etcd.step import report_progress
 
+IMAGE = "image of the utility Pod"
 FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 
 
@@ -185,3 +186,20 @@ async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | No
         name = pod["metadata"]["name"]
         answer = await cluster.execute(state.namespace, name, CONTAINER, command, seconds=EXEC_SECONDS)
     return read_contents(answer, DATA)
+
+
+def check_image_on_node(state: PreflightState, target: ReplacementTarget) -> None:
+    """Warn unless the node's status lists the public utility image. Used when no trial Pod has tested the image."""
+    image = target.utility_image
+    if image != PUBLIC_UTILITY_IMAGE:
+        return
+    node, images = state.node["metadata"]["name"], (state.node.get("status") or {}).get("images") or []
+    if any(image in (each.get("names") or []) for each in images):
+        state.findings.ok(IMAGE, f"{image} is on {node}")
+    else:
+        then = (
+            "the replacement tests the image before it changes anything"
+            if state.request.dry_run
+            else "the image is pulled when the utility Pod starts"
+        )
+        state.findings.warn(IMAGE, f"{node} does not list {image}; {then}", where_to_copy(image))

@@ -10,26 +10,25 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import POD, Object
+from replace_etcd.diagnosis.remedies import LOGIN_FAILED, WRONG_PASSWORD
 from replace_etcd.errors import NotSent, NotStarted, ReplacementError
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
-from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.client_pod import access_in_client_pod, client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD as POD_NAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
-from replace_etcd.kubernetes.shapes.pod_template import expand, is_ready, option
-from replace_etcd.models.plan import Verdict
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.target import ReplacementTarget, Survivor
-from replace_etcd.preflight.credentials.etcd_access import LOGIN_FAILED, WRONG_PASSWORD
+from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.credentials.root_identity import PROBE_SECONDS, choose_client_secret
 from replace_etcd.preflight.objects import find_certificates
 from replace_etcd.preflight.pods.admission import admit_pods
-from replace_etcd.preflight.pods.utility_image import utility_image_fields
-from replace_etcd.preflight.state import Findings, PreflightState, is_transient
+from replace_etcd.preflight.state import PreflightState, is_transient
 from replace_etcd.step import report_progress
 
 NAME = "authentication"
@@ -43,19 +42,21 @@ REPAIR_POD = (
 )
 
 
-async def start_trial_client(state: PreflightState, health: ClusterHealth) -> None:
-    """Set `state.trial_client` to a Pod that gets a member's status as root; refuse if that is not possible."""
+async def start_trial_client(state: PreflightState, observed: Observation) -> TrialClient | None:
+    """Return a Pod that gets a member's status as root; refuse if that is not possible."""
+    state.adopt(observed)
+    health = observed.health
     said = "; ".join(dict.fromkeys(health.denied.values()))
     evidence = f"etcd runs in {', '.join(health.denied)}, but denies its status to etcdctl there ({said})"
     if way_out := choose_client_secret(state):
         way_out = WRONG_PASSWORD if LOGIN_FAILED in said else f"authentication is on: {way_out}"
         state.findings.refuse(NAME, evidence, way_out, fatal=True)
-        return
+        return None
     client = f"a client Pod with Secret {state.client_secret}"
     if state.request.dry_run:
         evidence += f"; only {client} can examine the members, and a plan creates no Pod"
         state.findings.refuse(NAME, evidence, START_INSTEAD, fatal=True)
-        return
+        return None
     member = max(health.denied, key=lambda pod: is_ready(state.pods[pod]))
     try:
         await _start(state, member)
@@ -66,6 +67,7 @@ async def start_trial_client(state: PreflightState, health: ClusterHealth) -> No
         state.findings.refuse(
             NAME, f"{evidence}; {client} cannot ask either: {error}", REPAIR_POD, fatal=True
         )
+    return state.trial_client
 
 
 async def _start(state: PreflightState, member: str) -> None:
@@ -112,7 +114,7 @@ async def _partial_target(state: PreflightState, member: str) -> ReplacementTarg
         client_password_key=state.client_password_key,
         tolerations=spec.get("tolerations") or [],
         pull_secrets=spec.get("imagePullSecrets") or [],
-        **utility_image_fields(unreported),
+        **unreported.utility_image_fields,
     )
     target = await admit_pods(unreported, target, lambda state, target: [_manifest(member, state, target)])
     if refusals := [
@@ -142,8 +144,8 @@ def _endpoints(state: PreflightState) -> list[str]:
 
     The member list cannot be used, because some releases deny it too.
     """
-    container, namespace = state.etcd_container, state.namespace
-    advertised = expand(option(container, "advertise-client-urls") or "", container, POD_NAME, namespace)
+    namespace = state.namespace
+    advertised = state.objects.option_of(POD_NAME, "advertise-client-urls")
     urls = [url for url in advertised.split(",") if f"//{POD_NAME}." in url and "$" not in url]
     own = urlsplit((state.etcdctl or documented_access(state.tools.settings)).endpoint)
     host = f"{own.scheme}://{POD_NAME}.{state.stateful_set['spec'].get('serviceName', '')}"

@@ -2,9 +2,13 @@
 
 from dataclasses import replace
 
-from replace_etcd.diagnosis.evidence import Evidence
-from replace_etcd.diagnosis.majority import largest_group_with_leader
-from replace_etcd.diagnosis.members_left import pods_without_vote, recovery_adds_members
+from replace_etcd.diagnosis.etcd_start import check_etcd_start
+from replace_etcd.diagnosis.membership import (
+    peer_urls_of,
+    pods_without_vote,
+    recovery_adds_members,
+    way_to_remove,
+)
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
@@ -12,13 +16,15 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.addition import Addition
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
-from replace_etcd.preflight.members.membership import peer_urls_by_template, refuse_members_without_pod
-from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.stateful_set.etcd_start import check_start_of_learners
-from replace_etcd.preflight.stateful_set.image_files import NotRead
-from replace_etcd.preflight.stateful_set.image_scripts import read_entrypoint
+from replace_etcd.models.variants import joining_for
+from replace_etcd.observation.access import ReachedBy
+from replace_etcd.observation.files import NotRead, read_entrypoint
+from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice import EMPTY_REVISION, certain_revision
+from replace_etcd.toolbox import Toolbox
 
 ONLY_FOR_A_RESTORE = ("clients that are not stopped",)
 """The warnings of the plan that do not apply if members are added."""
@@ -31,32 +37,30 @@ def addition_of(target: RecoveryTarget) -> Addition:
     return target.addition
 
 
-async def plan_addition(
-    state: PreflightState, evidence: Evidence, request: RecoveryRequest
-) -> Addition | None:
+async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
     """Return the members to add, if the others have a quorum and the request asks for no other data."""
     # Pods that have lost their members and their data can form an empty cluster, which outnumbers the voters.
-    with_data = [each for each in evidence.members if each.status and each.status.revision > EMPTY_REVISION]
+    with_data = [each for each in observed.members if each.status and each.status.revision > EMPTY_REVISION]
     if with_data:
-        members = [each if each in with_data else replace(each, answer=None) for each in evidence.members]
-        evidence = replace(evidence, members=members)
-    following = largest_group_with_leader(evidence.statuses)
+        members = [each if each in with_data else replace(each, answer=None) for each in observed.members]
+        observed = replace(observed, members=members)
+    following = observed.following
     voters = [pod for pod, status in following.items() if not status.learner]
     asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
     if not voters or request.action is not Action.RESTORE or asks_for_other_data:
         return None
-    if not recovery_adds_members(state.stateful_set, state.etcd_container):
+    if not recovery_adds_members(observed.stateful_set, observed.container):
         return None
-    listed = await EtcdClient(state.tools).members_by(state, voters[0])
-    if not (departed := pods_without_vote(evidence, following, listed)):
+    listed = await EtcdClient(tools).members_by(ReachedBy.of(observed), voters[0])
+    if not (departed := pods_without_vote(observed, following, listed)):
         return None
     return Addition(
         cluster_id=following[voters[0]].cluster_id,
         voters=voters,
         departed=sorted(departed, key=ordinal_of),
-        update_strategy=state.stateful_set["spec"]["updateStrategy"],
-        revision=state.stateful_set["status"]["updateRevision"],
-        command=state.etcd_container.get("command") or [],
+        update_strategy=observed.stateful_set["spec"]["updateStrategy"],
+        revision=observed.stateful_set["status"]["updateRevision"],
+        command=observed.container.get("command") or [],
         trusts_voters=request.source is not None,
     )
 
@@ -107,19 +111,20 @@ def check_data(findings: Findings, target: RecoveryTarget) -> None:
 
 
 async def check_learners(
-    state: PreflightState, target: RecoveryTarget, health: ClusterHealth
+    tools: Toolbox, objects: Observation, findings: Findings, target: RecoveryTarget, health: ClusterHealth
 ) -> RecoveryTarget:
     """Check that learners can join these voters, and return the target with what the learners need."""
-    addition, findings = addition_of(target), state.findings
-    state.statuses, state.members = health.statuses, health.members or []
+    addition, observed = addition_of(target), replace(objects.with_answers(health), etcdctl=target.etcdctl)
     _check_voters(findings, health)
     answering = {status.member_id for status in health.statuses.values()}
-    others = [each for each in state.members if each.id not in answering]
+    others = [each for each in health.members or [] if each.id not in answering]
     if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
-        refuse_members_without_pod(state, strangers)
+        evidence = f"no pod of {observed.name} runs the member {', '.join(each.id for each in strangers)}"
+        findings.refuse("every member has a pod", evidence, way_to_remove(observed, strangers))
     for member in map(target.member, addition.departed):
-        state.replica = member.pod
-        url = member.peer_url or ",".join(peer_urls_by_template(state, member.name))
+        url = member.peer_url or ",".join(
+            peer_urls_of(observed, member.pod, member.name, health.members or [])
+        )
         target = target.with_members([member.model_copy(update={"peer_url": url})])
         if not url or any(map(is_address, url.split(","))):
             evidence = (
@@ -130,8 +135,10 @@ async def check_learners(
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
             way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
             findings.refuse("nodes", evidence, way_out)
-    await check_start_of_learners(state)
-    addition = addition.model_copy(update={"skips_scripts": await _has_scripts(state)})
+    # A preStop hook does no harm here: a recovery stops only pods that have no member.
+    by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
+    check_etcd_start(findings, observed, by_us, allowed="the preStop hook")
+    addition = addition.model_copy(update={"skips_scripts": await _has_scripts(tools, observed, findings)})
     return target.model_copy(update={"addition": addition, "clients": []})
 
 
@@ -149,14 +156,12 @@ def _check_voters(findings: Findings, health: ClusterHealth) -> None:
         findings.warn("learners", evidence, "upgrade to the newest 3.5 before you upgrade to 3.6")
 
 
-async def _has_scripts(state: PreflightState) -> bool:
-    if not has_start_scripts(state.etcd_container):
+async def _has_scripts(tools: Toolbox, observed: Observation, findings: Findings) -> bool:
+    if not has_start_scripts(observed.container):
         return False
     try:
-        return bool(await read_entrypoint(state, state.statuses))
+        return bool(await read_entrypoint(tools.cluster, observed, observed.statuses))
     except NotRead as error:
         evidence = f"it is not known whether the image has start scripts: {error}"
-        state.findings.refuse(
-            "scripts of the image", evidence, "put the voters' image back into the template"
-        )
+        findings.refuse("scripts of the image", evidence, "put the voters' image back into the template")
         return False

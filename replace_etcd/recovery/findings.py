@@ -2,21 +2,46 @@
 
 from collections.abc import Collection
 
+from replace_etcd.diagnosis.membership import way_to_scale_back
+from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
+from replace_etcd.models.plan import Findings
+from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.state import Findings
+from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice import certain_revision, choose, describe, sound_members
 
 NEEDED = "need for a restore"
-HAS_QUORUM = "still has a quorum. Replace the failed member instead"
+UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
 
 
-def replace_instead(namespace: str, stateful_set: str) -> WayOut:
-    """Return the remedy for a cluster that has a quorum."""
-    command = f"replace-etcd start --user-cluster {namespace} --stateful-set {stateful_set}"
-    return WayOut(sentence="restore nothing; a replacement loses no write", commands=[command])
+def check_next_action(
+    findings: Findings, request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> None:
+    """Refuse what needs no look at the volumes. While a quorum serves, only they show whether it was wiped."""
+    advice = diagnosis.next.way_out if diagnosis.next else ""
+    lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
+    is_healthy = diagnosis.cure is Cure.NONE_NEEDED
+    if observed.claims_without_replica and not observed.has_majority:
+        findings.refuse(NEEDED, *way_to_scale_back(observed))
+    elif request.action is Action.DELETE_OLD_DATA:
+        findings.judge(
+            "health", is_healthy, diagnosis.summary, "keep the old data until every member is healthy"
+        )
+    elif request.action is Action.UNDO:
+        findings.warn("lost writes", UNDO_LOSES)
+    elif diagnosis.cure is Cure.UNKNOWN:
+        findings.refuse(NEEDED, "it is not certain that the quorum is lost", advice)
+    elif is_healthy and not request.from_snapshot:
+        findings.refuse(NEEDED, f"etcd still has a quorum. {diagnosis.summary}", "nothing is to be recovered")
+    elif diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+        findings.refuse(NEEDED, diagnosis.summary, advice)
+    elif lasting and len(observed.members) - len(lasting) < observed.quorum:
+        findings.refuse("start of the members", "; ".join(map(str, lasting)), advice)
+    elif lasting:
+        findings.warn("start of the members", "; ".join(map(str, lasting)), lasting[0].way_out or "")
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
@@ -27,9 +52,13 @@ def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
 
 
 def check_need(
-    findings: Findings, target: RecoveryTarget, request: RecoveryRequest, unsound: Collection[str]
+    findings: Findings,
+    target: RecoveryTarget,
+    request: RecoveryRequest,
+    unsound: Collection[str],
+    action: NextAction | None = None,
 ) -> None:
-    """Refuse if there is nothing to restore, or if something less than a restore helps."""
+    """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
     source, newest = (
         target.source,
         choose([each for each in target.candidates if each.reading is not Reading.FILE]),
@@ -38,11 +67,18 @@ def check_need(
     sound = sound_members(target.candidates, newest, unsound) if newest else []
     seen = "; ".join(map(describe, target.candidates))
     if serving and (source is None or certain_revision(source) <= target.serving_revision):
-        evidence = f"{target.stateful_set} {HAS_QUORUM}: no data is newer than that of {', '.join(serving)}"
-        findings.refuse(NEEDED, evidence, replace_instead(target.user_cluster, target.stateful_set))
+        evidence = (
+            f"{target.stateful_set} still has a quorum: no data is newer than that of {', '.join(serving)}"
+        )
+        is_decided = action and action.kind is ActionKind.DECIDE and request.source
+        stop = _stop_members(target, [each.pod for each in target.members]) if is_decided else None
+        findings.refuse(NEEDED, evidence, stop or (action.way_out if action else "restore nothing"))
     elif source is None:
         way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
-        findings.refuse("source", f"no data can be restored: {seen}", _release_claims(target) or way_out)
+        exclusive = [each.pod for each in target.members if each.is_exclusive]  # ReadWriteOncePod
+        findings.refuse(
+            "source", f"no data can be restored: {seen}", _stop_members(target, exclusive) or way_out
+        )
     elif len(sound) >= quorum(len(target.members)) and not (serving or request.source):
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
@@ -58,10 +94,12 @@ def check_need(
         _warn_of_losses(findings, target, source, serving)
 
 
-def _release_claims(target: RecoveryTarget) -> WayOut | None:
-    """Return how to make ReadWriteOncePod claims readable, unless a preStop hook would mark their data for deletion."""
-    pods = [each.pod for each in target.members if each.is_exclusive]
-    if not pods or target.has_start_scripts or any(each.lost_node for each in target.members):
+def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
+    """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it."""
+    is_unsafe = (
+        target.has_start_scripts or target.keeps_pods or any(each.lost_node for each in target.members)
+    )
+    if not pods or is_unsafe:
         return None
     stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
     return WayOut(

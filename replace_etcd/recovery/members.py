@@ -1,6 +1,6 @@
 """Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is."""
 
-from replace_etcd.cluster import CLAIM, LEASE, NODE, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.cluster import CLAIM, LEASE, NODE, STORAGE_CLASS, VOLUME, AdminCluster, Object
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
 from replace_etcd.kubernetes.placement.binding import class_of, predict_binding
 from replace_etcd.kubernetes.placement.nodes import (
@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.placement.nodes import (
 )
 from replace_etcd.kubernetes.placement.resources import demands, has_ended
 from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
-from replace_etcd.kubernetes.placement.storage import claim_problem
+from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.quantity import quantity
@@ -21,18 +21,19 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_inde
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.new_volume import claims_of
+from replace_etcd.observation.replica import STORAGE
+from replace_etcd.observation.value import Observation
 
 
-async def describe_members(state: PreflightState) -> list[RecoveryMember]:
+async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
     """Return every replica; `NotFound` with the reason if the data of one cannot be restored where it is."""
-    nodes = await state.tools.cluster.find(NODE)
+    nodes = await cluster.find(NODE)
     ready = [node for node in nodes if node_is_ready(node)]
     members = [
-        await _place(state, _from_template(state, pod), ready) for pod in pod_names(state.stateful_set)
+        await _place(cluster, observed, _from_template(observed, pod), ready)
+        for pod in pod_names(observed.stateful_set)
     ]
-    await _must_have_new_volumes(state, members, ready)
+    await _must_have_new_volumes(cluster, observed, members, ready)
     return members
 
 
@@ -48,23 +49,23 @@ def new_claim(stateful_set: Object, member: RecoveryMember) -> Object:
     return {"apiVersion": "v1", "kind": CLAIM.kind, "metadata": metadata, "spec": template["spec"]}
 
 
-def _from_template(state: PreflightState, name: str) -> RecoveryMember:
-    pod = new_pod(state.stateful_set, name)
-    pod["spec"] = spec_as_started(pod, state.container, state.config_maps, name)
-    container = pod["spec"]["containers"][container_index(pod["spec"], state.container)]
-    location = locate_data(pod, state.container)
-    must_be_of_one_replica(state.stateful_set, location)
+def _from_template(observed: Observation, name: str) -> RecoveryMember:
+    pod = new_pod(observed.stateful_set, name)
+    pod["spec"] = spec_as_started(pod, observed.container["name"], observed.config_maps, name)
+    container = pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]
+    location = locate_data(pod, observed.container["name"])
+    must_be_of_one_replica(observed.stateful_set, location)
 
     def values(flag: str) -> list[str]:
-        text = expand(option(container, flag) or "", container, name, state.namespace)
+        text = expand(option(container, flag) or "", container, name, observed.namespace)
         return [each for each in text.split(",") if each and "$" not in each]
 
     entries = [entry.partition("=")[::2] for entry in values("initial-cluster")]
     own = [(key, url) for key, url in entries if belongs_to(Member(id="", name=key, peer_urls=[url]), name)]
     peer_urls = [url for _, url in own] or values("initial-advertise-peer-urls")
     advertised = [url for url in values("advertise-client-urls") if name in url]
-    listed = Member(id="", peer_urls=peer_urls, client_urls=advertised or _on_loopback(state))
-    found = state.pods.get(name)
+    listed = Member(id="", peer_urls=peer_urls, client_urls=advertised or _on_loopback(observed))
+    found = observed.pods.get(name)
     return RecoveryMember(
         pod=name,
         name=own[0][0] if own else next(iter(values("name")), name),
@@ -79,42 +80,47 @@ def _from_template(state: PreflightState, name: str) -> RecoveryMember:
     )
 
 
-def _on_loopback(state: PreflightState) -> list[str]:
+def _on_loopback(observed: Observation) -> list[str]:
     """The scheme and port of the member's own endpoint, which `reachable_urls` combines with the peer's host."""
-    return [state.etcdctl.endpoint.replace("{pod}", "localhost")] if state.etcdctl else []
+    return [observed.etcdctl.endpoint.replace("{pod}", "localhost")] if observed.etcdctl else []
 
 
-async def _place(state: PreflightState, member: RecoveryMember, ready: list[Object]) -> RecoveryMember:
+async def _place(
+    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Object]
+) -> RecoveryMember:
     """Add whether the member's volume can be mounted now, later, or never."""
-    cluster, lost = state.tools.cluster, ""
+    lost = ""
     if member.node and member.node not in [node["metadata"]["name"] for node in ready]:
         lost = member.node
     if isinstance(member.volume, EmptyDir):
-        member = _in_its_pod(state, member, member.volume)
+        member = _in_its_pod(observed, member, member.volume)
     if not isinstance(member.volume, Claim):
-        return await _on_lost_node(state, member, lost) if lost else member
-    claim = await cluster.get(CLAIM, member.volume.name, state.namespace)
+        return await _on_lost_node(cluster, member, lost) if lost else member
+    replica = observed.member(member.pod)
+    if unread := [fact.why for fact in replica.unread if fact.what == STORAGE]:
+        raise NotFound(f"the claim of {member.pod} or its volume cannot be read: {unread[0]}")
+    claim = next((each for each in replica.claims if each["metadata"]["name"] == member.volume.name), None)
     if claim is None:
         return member.model_copy(update={"needs_volume": True, "node": ""})
     if claim["metadata"].get("deletionTimestamp"):
         raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
     name = claim["spec"].get("volumeName", "")
-    volume = await cluster.get(VOLUME, name) if name else None
+    volume = replica.volumes.get(member.volume.name)
     places = [node["metadata"]["name"] for node in ready if volume and volume_fits(volume, node)]
     if volume and not lost and not places:
         lost = node_of_volume(volume, claim) or f"the node of {name}"
     if lost:
         kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
-        return await _on_lost_node(state, kept, lost)
+        return await _on_lost_node(cluster, kept, lost)
     is_exclusive = bool(member.node) and "ReadWriteOncePod" in claim["spec"]["accessModes"]
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
     node = member.node or (places[0] if len(places) == 1 else "")
     return member.model_copy(update={"is_exclusive": is_exclusive, "node": node})
 
 
-def _in_its_pod(state: PreflightState, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
+def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
     """An `emptyDir` counts against its own limit, and on disk also against the pod's limit of ephemeral storage."""
-    pod = state.pods.get(member.pod) or new_pod(state.stateful_set, member.pod)
+    pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
     if "deletionTimestamp" in pod["metadata"] or has_ended(pod):
         return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": ""})
     of_pod = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
@@ -122,20 +128,18 @@ def _in_its_pod(state: PreflightState, member: RecoveryMember, volume: EmptyDir)
     return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
 
 
-async def _on_lost_node(state: PreflightState, member: RecoveryMember, node: str) -> RecoveryMember:
-    lease = (
-        lease_renewed_at(await state.tools.cluster.get(LEASE, node, NODE_LEASES)) if " " not in node else ""
-    )
+async def _on_lost_node(cluster: AdminCluster, member: RecoveryMember, node: str) -> RecoveryMember:
+    lease = lease_renewed_at(await cluster.get(LEASE, node, NODE_LEASES)) if " " not in node else ""
     lost = LostNode(name=node, lease=lease)
     return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": "", "lost_node": lost})
 
 
 async def _must_have_new_volumes(
-    state: PreflightState, members: list[RecoveryMember], ready: list[Object]
+    cluster: AdminCluster, observed: Observation, members: list[RecoveryMember], ready: list[Object]
 ) -> None:
-    cluster, taken = state.tools.cluster, set[str]()
+    taken = set[str]()
     for member in (each for each in members if each.needs_volume):
-        pod = new_pod(state.stateful_set, member.pod)
+        pod = new_pod(observed.stateful_set, member.pod)
         places = [node for node in ready if not obstacles(pod, node, None, set())]
         if not places:
             raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
@@ -143,11 +147,11 @@ async def _must_have_new_volumes(
             continue
         if len(claims_of(pod)) > 1:
             raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
-        admitted = claim = new_claim(state.stateful_set, member)
+        admitted = claim = new_claim(observed.stateful_set, member)
         if class_of(claim) is None:  # admission fills in the default class
             trial = claim | {"metadata": claim["metadata"] | {"name": f"{member.volume}-trial"}}
             admitted = claim | {
-                "spec": (await cluster.create(CLAIM, trial, state.namespace, dry_run=True))["spec"]
+                "spec": (await cluster.create(CLAIM, trial, observed.namespace, dry_run=True))["spec"]
             }
         name = class_of(admitted)
         storage_class = await cluster.get(STORAGE_CLASS, name) if name else None

@@ -1,5 +1,6 @@
 """Plans a recovery from the Kubernetes objects and the members' answers. Nothing is created; the data is read later."""
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
@@ -12,20 +13,22 @@ from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.ordinals import partition_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.pod_fields import resource_choices
+from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted, utility_image_fields
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
-from replace_etcd.models.target import Survivor
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.root_identity import choose_client_secret
-from replace_etcd.preflight.pods.utility_image import utility_image_fields
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.observation.access import client_secrets
+from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.in_place import stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.pod import recovery_pod
+from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
 
 RIGHTS = (
     ("create", "", "pods"),
@@ -38,95 +41,101 @@ NEW_VOLUME_RIGHTS = (
     *((verb, "", "persistentvolumeclaims") for verb in ("create", "delete")),
     ("patch", "", "persistentvolumes"),
 )
-MOST_DRY_RUNS = 6
 
 
-async def plan_target(state: PreflightState, request: RecoveryRequest, run_id: str) -> RecoveryTarget | None:
+async def plan_target(
+    tools: Toolbox, observed: Observation, findings: Findings, request: RecoveryRequest, run_id: str
+) -> RecoveryTarget | None:
     """Check everything that the objects show, and return the target; None if the members cannot be described."""
     try:
-        members = await describe_members(state)
+        members = await describe_members(tools.cluster, observed)
     except NotFound as error:
-        state.findings.refuse("volumes", str(error), "fix this, then start again")
+        findings.refuse("volumes", str(error), "fix this, then start again")
         return None
-    state.survivors = [
-        Survivor(pod=pod, pod_uid="", member_id="") for pod in state.pods
-    ]  # for the image's user
-    template, container = state.stateful_set["spec"]["template"]["spec"], state.etcd_container
+    template, container = observed.stateful_set["spec"]["template"]["spec"], observed.container
     target = RecoveryTarget(
-        user_cluster=state.namespace,
-        stateful_set=state.stateful_set_name,
-        stateful_set_uid=state.stateful_set["metadata"]["uid"],
-        container=state.container,
-        etcdctl=state.etcdctl,
+        user_cluster=observed.namespace,
+        stateful_set=observed.name,
+        stateful_set_uid=observed.stateful_set["metadata"]["uid"],
+        container=observed.container["name"],
+        etcdctl=observed.etcdctl,
         action=request.action,
         members=members,
         token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
         has_start_scripts=has_start_scripts(container),
-        keeps_pods=_keeps_pods(state, members),
+        keeps_pods=_keeps_pods(observed, members),
         tolerations=template.get("tolerations") or [],
         pull_secrets=template.get("imagePullSecrets") or [],
-        **_credentials(state, members[0]),
-        **utility_image_fields(state),
+        **_credentials(observed, members[0], tools.settings, request.client_secret),
+        **utility_image_fields(observed.stateful_set, container, observed.pods.values(), tools.settings),
     )
-    if not await _has_rights(state, target):
+    if not await _has_rights(tools, observed, findings, target):
         return None
     if request.action is not Action.DELETE_OLD_DATA:
-        await _check_start(state, target)
-        target = await _with_service(state, await _with_clients(state, target))
-    return await _admitted(state, target)
+        await _check_start(tools, observed, findings, target)
+        target = await _with_service(
+            tools, observed, findings, await _with_clients(tools, observed, findings, target)
+        )
+    return await _admitted(tools, observed, findings, target)
 
 
-def _keeps_pods(state: PreflightState, members: list[RecoveryMember]) -> bool:
+def _keeps_pods(observed: Observation, members: list[RecoveryMember]) -> bool:
     """A controller that reverts scaling leaves pods alone, but a claim can be renewed only while it has no pod."""
     if not members[0].volume.outlives_pod:
         return True
-    shape, _ = recognise(state.stateful_set, state.etcd_container)
-    scheduled = [pod for pod in state.pods.values() if pod["spec"].get("nodeName")]
+    shape, _ = recognise(observed.stateful_set, observed.container)
+    scheduled = [pod for pod in observed.pods.values() if pod["spec"].get("nodeName")]
     needs_deletion = any(each.needs_volume or each.is_exclusive for each in members)
     return shape.is_reconciled and len(scheduled) == len(members) and not needs_deletion
 
 
-def _credentials(state: PreflightState, first: RecoveryMember) -> Object:
-    container, access = state.etcd_container, state.etcdctl
-    pod = new_pod(state.stateful_set, first.pod)
-    if not credentials_of(container):
-        choose_client_secret(state)
+def _credentials(
+    observed: Observation, first: RecoveryMember, settings: Settings, secret: str | None
+) -> Object:
+    container, access = observed.container, observed.etcdctl
+    pod = new_pod(observed.stateful_set, first.pod)
+    allowed, default = ({}, "") if credentials_of(container) else client_secrets(observed, settings)
+    secret = secret or default
     return {
         "certificates_secret": "",
         "certificate_volumes": certificate_volumes(pod, container, access, [password_file(container)])
         if access
         else [],
-        "client_secret": state.client_secret,
-        "client_password_key": state.client_password_key,
+        "client_secret": secret if secret in allowed else "",
+        "client_password_key": allowed.get(secret, ""),
         "client_endpoint": first.client_url.replace(first.pod, "{pod}"),
     }
 
 
-async def _has_rights(state: PreflightState, target: RecoveryTarget) -> bool:
-    names = {"statefulsets": target.stateful_set, "configmaps": state.tools.settings.record}
+async def _has_rights(
+    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
+) -> bool:
+    names = {"statefulsets": target.stateful_set, "configmaps": tools.settings.record}
     needs_volume = any(member.needs_volume for member in target.members)
     missing = [
         f"{verb} {resource}"
         for verb, group, resource in (*RIGHTS, *(NEW_VOLUME_RIGHTS if needs_volume else ()))
-        if not await state.tools.cluster.permitted(
+        if not await tools.cluster.permitted(
             verb,
             group,
             resource,
-            None if resource == "persistentvolumes" else state.namespace,
+            None if resource == "persistentvolumes" else observed.namespace,
             name=names.get(resource, ""),
         )
     ]
     evidence = f"this identity may not {', '.join(missing)}" if missing else "all are granted"
     way_out = "grant the permissions for a recovery (docs/install.md), or use --local as an administrator"
-    state.findings.judge("permissions", not missing, evidence, way_out)
+    findings.judge("permissions", not missing, evidence, way_out)
     return not missing
 
 
-async def _check_start(state: PreflightState, target: RecoveryTarget) -> None:
+async def _check_start(
+    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
+) -> None:
     """Check that the members would stay stopped, and would then start on the restored data."""
-    findings, found, container = state.findings, state.stateful_set, state.etcd_container
+    found, container = observed.stateful_set, observed.container
     shape, _ = recognise(found, container)
-    owners = [f"{each['kind']} {each['name']}" for each in found["metadata"].get("ownerReferences") or []]
+    owners = observed.managers
     if shape.own_way:
         evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
         findings.refuse("controller", evidence, "use the restore of that product")
@@ -146,82 +155,84 @@ async def _check_start(state: PreflightState, target: RecoveryTarget) -> None:
         findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
     pod = new_pod(found, target.members[0].pod)
     if not target.members[0].volume.outlives_pod:
-        _check_empty_dirs(state, target)
+        _check_empty_dirs(observed, findings, target)
     if target.keeps_pods:
         pod = stopped_pod(found, target, target.members[0])
-    admission = await try_admission(state.tools.cluster, pod, list(state.pods.values()))
+    admission = await try_admission(tools.cluster, pod, list(observed.pods.values()))
     evidence = f"refused in a dry run: {admission.refused}" if admission.refused else "admitted in a dry run"
     findings.judge("admission of etcd's pods", not admission.refused, evidence, "fix this, then start again")
 
 
-def _check_empty_dirs(state: PreflightState, target: RecoveryTarget) -> None:
-    found, volume = state.stateful_set, target.members[0].volume
+def _check_empty_dirs(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
+    found, volume = observed.stateful_set, target.members[0].volume
     evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
-    state.findings.warn("volumes", evidence, "delete no pod of etcd during the recovery")
+    findings.warn("volumes", evidence, "delete no pod of etcd during the recovery")
     revision = (found.get("status") or {}).get("updateRevision")
-    outdated = [name for name, pod in state.pods.items() if revision_of(pod) != revision]
+    outdated = [name for name, pod in observed.pods.items() if revision_of(pod) != revision]
     if outdated and found["spec"]["updateStrategy"]["type"] != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
         way_out = WayOut(sentence="stop the rollout", commands=[stop_rollouts(found)])
-        state.findings.refuse("rollout", evidence, way_out)
+        findings.refuse("rollout", evidence, way_out)
 
 
-async def _with_clients(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:
+async def _with_clients(
+    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
+) -> RecoveryTarget:
     port = urlsplit(target.members[0].client_url).port or CLIENT_PORT
-    found = await find_clients(state.tools.cluster, state.stateful_set, state.etcd_container, port)
+    found = await find_clients(tools.cluster, observed.stateful_set, observed.container, port)
     not_stopped = [
         *found.others,
         *(f"any among the {each}, which may not be listed" for each in found.not_searched),
     ]
     if not_stopped:
-        state.findings.warn("clients that are not stopped", "; ".join(not_stopped), "stop them yourself")
+        findings.warn("clients that are not stopped", "; ".join(not_stopped), "stop them yourself")
     return target.model_copy(update={"clients": found.to_stop})
 
 
-async def _with_service(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:
+async def _with_service(
+    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
+) -> RecoveryTarget:
     """The members find each other by name, and may not be Ready before they have."""
-    cluster, name = state.tools.cluster, state.stateful_set["spec"].get("serviceName", "")
+    cluster, name = tools.cluster, observed.stateful_set["spec"].get("serviceName", "")
     try:
-        service = await cluster.get(SERVICE, name, state.namespace) if name else None
+        service = await cluster.get(SERVICE, name, observed.namespace) if name else None
     except Forbidden:
         return target
     if service is None or publishes_all_pods(service) or len(target.members) == 1:
         return target
-    if await cluster.permitted("patch", "", "services", state.namespace, name=name):
+    if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
         return target.model_copy(update={"service_to_widen": name})
     evidence = f"Service {name} publishes only Ready pods, so the members may wait for each other"
-    state.findings.warn("headless Service", evidence, "set publishNotReadyAddresses on it")
+    findings.warn("headless Service", evidence, "set publishNotReadyAddresses on it")
     return target
 
 
-async def _admitted(state: PreflightState, target: RecoveryTarget) -> RecoveryTarget:
+async def _admitted(
+    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
+) -> RecoveryTarget:
     """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
-    template, settings = state.stateful_set["spec"]["template"]["spec"], state.tools.settings
+    template, settings = observed.stateful_set["spec"]["template"]["spec"], tools.settings
     record = {
         "apiVersion": "v1",
         "kind": CONFIG_MAP.kind,
         "metadata": {"name": settings.record, "uid": "dry-run"},
     }
-    tried, refusals = list[Object](), list[str]()
-    for _ in range(MOST_DRY_RUNS):
-        choices = resource_choices(template, state.etcd_container, " ".join(refusals))
-        resources = next((choice for choice in choices if choice not in tried), None)
-        if resources is None:
-            break
-        tried.append(resources)
-        limits = resources.get("limits", {}) | choices[0].get("limits", {})
-        chosen = target.model_copy(
-            update={"resources": resources, "etcd_resources": resources | {"limits": limits}}
-        )
-        manifest = recovery_pod(chosen, target.members[0], template, settings, record)
+    own_limits = resource_choices(template, observed.container)[0].get("limits", {})
+
+    def with_resources(resources: Object) -> RecoveryTarget:
+        of_etcd = resources | {"limits": resources.get("limits", {}) | own_limits}
+        return target.model_copy(update={"resources": resources, "etcd_resources": of_etcd})
+
+    async def refusal_of(resources: Object) -> str:
+        manifest = recovery_pod(with_resources(resources), target.members[0], template, settings, record)
         try:
-            await state.tools.cluster.create(POD, manifest, state.namespace, dry_run=True)
-        except Conflict:  # admitted, but an earlier run has left the Pod
-            return chosen
+            with suppress(Conflict):  # admitted, but an earlier run has left the Pod
+                await tools.cluster.create(POD, manifest, observed.namespace, dry_run=True)
         except (Forbidden, Invalid) as error:
-            refusals.append(error.message)
-        else:
-            return chosen
-    way_out = "raise the quota, or change the policy so that it admits this Pod, then start again"
-    state.findings.refuse("admission of the recovery Pods", f"refused in a dry run: {refusals[0]}", way_out)
-    return target
+            return error.message
+        return ""
+
+    resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
+    if refusal:
+        findings.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)
+    return with_resources(resources)

@@ -3,7 +3,9 @@
 `survey` runs this in a worker, and `diagnose` in the command's own process, so the two cannot disagree.
 """
 
+from collections import Counter
 from dataclasses import dataclass
+from functools import partial
 
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.client import EtcdClient
@@ -14,8 +16,9 @@ from replace_etcd.kubernetes.pods.member_pods import (
     read_member_pods,
     read_ready_nodes,
 )
+from replace_etcd.observation.value import STATUS
 from replace_etcd.runtime.gather import gather
-from replace_etcd.survey.hosted_etcds import find_etcds, some_of
+from replace_etcd.survey.hosted_etcds import Describe, find_etcds, some_of
 from replace_etcd.survey.many_etcds import EtcdSurvey, ExaminedEtcd
 from replace_etcd.toolbox import Toolbox
 
@@ -39,9 +42,11 @@ class AllEtcds:
     """The permissions without which the evidence is less complete."""
 
 
-async def examine_all(tools: Toolbox, namespace: str | None, *, trusts_ready: bool = True) -> AllEtcds:
+async def examine_all(
+    tools: Toolbox, namespace: str | None, describe: Describe, *, trusts_ready: bool = True
+) -> AllEtcds:
     """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health."""
-    found, not_seen = await find_etcds(tools, namespace)
+    found, not_seen = await find_etcds(tools, namespace, describe)
     members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in pod_names(stateful_set)]
     containers = {(etcd.namespace, pod): etcd.container for etcd, _, pod in members}
     selectors = {_selector(stateful_set) for _, stateful_set in found}
@@ -54,11 +59,20 @@ async def examine_all(tools: Toolbox, namespace: str | None, *, trusts_ready: bo
     seconds = None if trusts_ready else DIAGNOSE_SECONDS + SECONDS_FOR_EACH * len(found)
     survey = EtcdSurvey(tools.settings, EtcdClient(tools), pods, nodes, tools, seconds=seconds)
     thoroughly = namespace is not None or (not trusts_ready and len(found) <= FEW_ETCDS)
-    etcds = await gather(
-        *(survey.examine(*each, thoroughly=thoroughly, trusts_ready=trusts_ready) for each in found)
-    )
+    examine = partial(survey.examine, thoroughly=thoroughly, trusts_ready=trusts_ready)
+    in_namespace = Counter(etcd.namespace for etcd, _ in found)
+    etcds = await gather(*(examine(*each, is_alone=in_namespace[each[0].namespace] == 1) for each in found))
     if survey.without_logs:
         not_read.append(f"no log may be read in {some_of(survey.without_logs)}: {GRANT_LOGS}")
+    unread = [
+        (fact.what, each.etcd.namespace)
+        for each in etcds
+        if each.evidence
+        for fact in each.evidence.all_unread
+    ]
+    for what in sorted({what for what, _ in unread} - {STATUS, "nodes"}):
+        where = some_of({namespace for other, namespace in unread if other == what})
+        not_read.append(f"{what} may not be read in {where}, so the diagnosis is less exact")
     return AllEtcds(list(etcds), not_seen, not_read)
 
 

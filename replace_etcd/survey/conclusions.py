@@ -7,12 +7,12 @@ preflight runs all checks.
 from collections.abc import Collection, Iterable
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.evidence import MemberEvidence
 from replace_etcd.etcd.etcdctl import NOBODY
-from replace_etcd.etcd.quorum import quorum, tolerance
+from replace_etcd.etcd.quorum import tolerance
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.pods.member_pods import LONGEST_REASON, MemberPod
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.survey import (
     Health,
     Replacement,
@@ -20,6 +20,7 @@ from replace_etcd.models.survey import (
     SurveyedMember,
     SurveyRequest,
 )
+from replace_etcd.observation.value import MemberEvidence
 
 MOST_BYTES = 1_500_000
 """The size limit of the survey's result. Temporal accepts at most 2 MiB from an activity, and from the workflow."""
@@ -66,54 +67,44 @@ def _node_problem(pod: MemberPod, nodes: dict[str, bool] | None) -> str:
 
 
 def forecast_replacement(
-    members: Collection[SurveyedMember],
-    why_not: str,
-    other_revision: Collection[str],
-    diagnosis: EtcdDiagnosis | None = None,
+    members: Collection[SurveyedMember], etcd: HostedEtcd, rollout: str, diagnosis: EtcdDiagnosis | None
 ) -> tuple[Replacement, str]:
-    """Return whether a replacement is needed and possible for an etcd cluster, and the reason.
-
-    `why_not` says why the StatefulSet is not supported; `other_revision` lists the Ready pods with an older template.
-    """
-    failed, unknown = _count(members, Health.FAILED), _count(members, Health.UNKNOWN)
-    voters, pods = len(members), ", ".join(other_revision)
-    have_failed = f"{failed} of {voters} members have failed"
-    too_few = f"{have_failed}, {quorum(voters)} are needed for a quorum: bring a failed member back, or recover etcd"
-    changed = f"a rollout or a replacement is not finished: the template has changed since {pods} started"
-    cure, way_out = (diagnosis.cure, str(diagnosis.way_out or "")) if diagnosis else (None, "")
-    is_lost = cure is Cure.RESTORE if diagnosis else tolerance(voters, voters - failed) < 0
+    """Return whether a replacement is needed and possible, and the reason. Without a diagnosis, no pod was read."""
+    failed, unknown, voters = _count(members, Health.FAILED), _count(members, Health.UNKNOWN), len(members)
+    cure, action = (diagnosis.cure, diagnosis.next) if diagnosis else (None, None)
+    kind, advice = (action.kind, str(action.way_out)) if action else (None, "")
     answers = [
         (not members, Replacement.NOT_NEEDED, "its StatefulSet is scaled to 0"),
-        (is_lost, Replacement.RESTORE, too_few),
-        (cure is Cure.REPAIR, Replacement.REFUSED, f"a replacement would not cure this; {way_out}"),
+        (cure is Cure.RESTORE, Replacement.RESTORE, f"{failed} of {voters} members have failed; {advice}"),
+        (cure is Cure.REPAIR, Replacement.REFUSED, f"a replacement would not cure this; {advice}"),
         (not failed and not unknown, Replacement.NOT_NEEDED, ""),
-        (why_not, Replacement.REFUSED, why_not),
-        (
-            cure is Cure.UNKNOWN and not unknown,
-            Replacement.UNCLEAR,
-            "it is not known whether the quorum holds",
-        ),
-        (failed > 1, Replacement.REFUSED, f"{have_failed}: recover all but one of them first"),
+        (etcd.why_not, Replacement.REFUSED, etcd.why_not),
         (unknown, Replacement.UNCLEAR, f"the health of {unknown} of {voters} members is not known"),
-        (cure is Cure.WAIT, Replacement.UNCLEAR, way_out),
-        (pods, Replacement.UNCLEAR, changed),
-        (True, Replacement.POSSIBLE, ""),
+        (cure is Cure.UNKNOWN, Replacement.UNCLEAR, "it is not known whether the quorum holds"),
+        (kind is ActionKind.WAIT, Replacement.UNCLEAR, advice),
+        (rollout, Replacement.UNCLEAR, rollout),
+        (kind is not ActionKind.REPLACE, Replacement.REFUSED, advice),
+        (True, Replacement.POSSIBLE, etcd.provided_that and f"if {etcd.provided_that}"),
     ]
     return next((replacement, why) for holds, replacement, why in answers if holds)
 
 
-def with_other_revision(stateful_set: Object, pods: dict[str, MemberPod]) -> list[str]:
-    """Return the Ready pods whose revision differs from the pod template's, except those below a rollout partition."""
+def unfinished_rollout(stateful_set: Object, pods: dict[str, MemberPod]) -> str:
+    """Name the Ready pods whose revision differs from the pod template's, except those below a rollout partition."""
     revision = (stateful_set.get("status") or {}).get("updateRevision")
     strategy = stateful_set["spec"].get("updateStrategy") or {}
-    return [
+    names = ", ".join(
         name
         for name, pod in pods.items()
         if pod.ready
         and revision
         and pod.revision != revision
         and not is_below_partition(name, stateful_set, strategy)
-    ]
+    )
+    return (
+        names
+        and f"a rollout or a replacement is not finished: the template has changed since {names} started"
+    )
 
 
 def _count(members: Iterable[SurveyedMember], health: Health) -> int:

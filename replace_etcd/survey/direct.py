@@ -4,27 +4,26 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import cast
 
-from replace_etcd.cluster import CONFIG_MAP, STATEFUL_SET, Object
-from replace_etcd.diagnosis.evidence import Evidence
+from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
+from replace_etcd.diagnosis.remedies import FIX_ACCESS
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
-from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.near import did_you_mean
-from replace_etcd.models.record import Record
 from replace_etcd.models.survey import SurveyedMember
-from replace_etcd.runtime.gather import gather
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
 from replace_etcd.survey.all_etcds import examine_all
 from replace_etcd.survey.conclusions import urgency_key
-from replace_etcd.survey.hosted_etcds import some_of
+from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
-from replace_etcd.survey.next_step import next_step
 from replace_etcd.survey.ticket import evidence_for_ticket
 from replace_etcd.temporal.runs import ReplacementRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
@@ -42,7 +41,7 @@ class DirectSurvey:
     """The result, and the evidence for each of its clusters, in the same order."""
 
     result: Diagnosed
-    evidence: list[Evidence | None]
+    evidence: list[Observation | None]
 
     def for_ticket(self) -> Object:
         """Return the result with its evidence, without secrets."""
@@ -51,7 +50,9 @@ class DirectSurvey:
         return {**document, "etcds": [evidence_for_ticket(*pair) for pair in pairs]}
 
 
-async def survey_directly(kubeconfig: str | None, settings: Settings, namespace: str | None) -> DirectSurvey:
+async def survey_directly(
+    kubeconfig: str | None, settings: Settings, namespace: str | None, describe: Describe
+) -> DirectSurvey:
     """Diagnose the etcd clusters of a namespace, or of all. An error of the API server ends up in `not_seen`."""
     try:
         cluster = await connect(
@@ -63,7 +64,9 @@ async def survey_directly(kubeconfig: str | None, settings: Settings, namespace:
         raise NoKubeconfig(_for_a_person(str(error))) from None
     no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing
     try:
-        return await _survey(Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs), namespace)
+        return await _survey(
+            Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs), namespace, describe
+        )
     except ReplacementError as error:
         not_seen = [_for_a_person(f"the cluster could not be read: {error}")]
         return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
@@ -71,18 +74,14 @@ async def survey_directly(kubeconfig: str | None, settings: Settings, namespace:
         await cluster.close()
 
 
-async def _survey(tools: Toolbox, namespace: str | None) -> DirectSurvey:
-    found = await examine_all(tools, namespace, trusts_ready=False)
+async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> DirectSurvey:
+    found = await examine_all(tools, namespace, describe, trusts_ready=False)
     not_seen = found.not_seen or ([] if found.etcds else [await _why_none(tools, namespace)])
-    namespaces = [each.etcd.namespace for each in found.etcds]
     etcds = sorted(
         found.etcds, key=lambda each: (list(State).index(_state(each)), urgency_key(each.surveyed))
     )
-    diagnosed = await gather(
-        *(_diagnosed(tools, each, has_neighbours=namespaces.count(each.etcd.namespace) > 1) for each in etcds)
-    )
     result = Diagnosed(
-        etcds=list(diagnosed),
+        etcds=[*map(_diagnosed, etcds)],
         not_seen=[_for_a_person(each) for each in not_seen],
         not_read=[_for_a_person(each) for each in found.not_read],
         made_at=datetime.now(UTC),
@@ -104,14 +103,9 @@ def _state(found: ExaminedEtcd) -> State:
     return State.HEALTHY if is_proved else State.UNKNOWN
 
 
-async def _diagnosed(tools: Toolbox, found: ExaminedEtcd, *, has_neighbours: bool) -> DiagnosedEtcd:
-    surveyed, state, step = found.surveyed, _state(found), None
+def _diagnosed(found: ExaminedEtcd) -> DiagnosedEtcd:
+    surveyed, state = found.surveyed, _state(found)
     statuses = found.evidence.statuses if found.evidence else {}
-    if found.recovery:
-        step = found.recovery.way_out
-    elif state in (State.UNHEALTHY, State.UNKNOWN):
-        step = next_step(found, await _record(tools, found), has_neighbours=has_neighbours)
-        step = step.model_copy(update={"sentence": _for_a_person(step.sentence)})
     return DiagnosedEtcd(
         namespace=surveyed.namespace,
         name=surveyed.name,
@@ -120,8 +114,23 @@ async def _diagnosed(tools: Toolbox, found: ExaminedEtcd, *, has_neighbours: boo
         members=[_member(each, statuses.get(each.pod)) for each in surveyed.members],
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
-        next=step,
+        next=_next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else None,
     )
+
+
+def _next_step(found: ExaminedEtcd) -> WayOut:
+    """Return the next action with a command. Before a lost quorum is touched, its evidence is saved."""
+    again, diagnosis = f"replace-etcd diagnose --user-cluster {found.etcd.namespace}", found.diagnosis
+    if found.recovery:
+        return found.recovery.way_out
+    if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
+        return WayOut(sentence=f"{FIX_ACCESS}; then diagnose again", commands=[again])
+    step = diagnosis.next.way_out
+    sentence, commands = _for_a_person(step.sentence), step.commands or [again]
+    if diagnosis.cure is Cure.RESTORE:
+        sentence += ". Save the evidence before anything is restarted"
+        commands = [f"{again} --report etcd-report.json", *step.commands]
+    return WayOut(sentence=sentence, commands=commands, afterwards=step.afterwards)
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:
@@ -152,16 +161,6 @@ def _member(member: SurveyedMember, status: MemberStatus | None) -> DiagnosedMem
         version=status.version,
         database_bytes=status.db_size,
     )
-
-
-async def _record(tools: Toolbox, found: ExaminedEtcd) -> Record | None:
-    """Return the record of an unfinished replacement in this cluster, if there is one that can be read."""
-    try:
-        config_map = await tools.cluster.get(CONFIG_MAP, tools.settings.record, found.etcd.namespace)
-        record = Record.to_show(config_map["data"]) if config_map else None
-    except (Forbidden, KeyError, ValueError):  # the preflight of `plan` and `start` reports both cases
-        return None
-    return record if record and any(each.pod == record.replica for each in found.surveyed.members) else None
 
 
 async def _why_none(tools: Toolbox, namespace: str | None) -> str:

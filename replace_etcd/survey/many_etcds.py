@@ -6,51 +6,45 @@ preflight, with alarms and hashes, if the survey covers only its namespace or if
 """
 
 import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
-from functools import partial
 
-from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.collect import collect_member, now_of
-from replace_etcd.diagnosis.evidence import Evidence, Logs, MemberEvidence, NodeEvidence
+from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.diagnosis.expiry import says_expired
-from replace_etcd.diagnosis.judge import diagnose, recover_instead
+from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.never_formed import has_no_history
-from replace_etcd.errors import ClusterError, NotSent, Unreachable
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind, answer_of
-from replace_etcd.etcd.etcdctl import MemberStatus, alarms_in
+from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps, spec_as_started
-from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
-from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
-from replace_etcd.models.discovery import HostedEtcd, JoinMethod
+from replace_etcd.kubernetes.shapes.hosted_etcd import FEWEST
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
+from replace_etcd.models.record import Record
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
-from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.preflight.credentials.access_search import NO_ENV, AccessSearch
-from replace_etcd.preflight.credentials.etcd_access import ReachedBy
+from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.observation.replica import now_of
+from replace_etcd.observation.value import STATUS, Logs, MemberEvidence, NodeEvidence, Observation, Unread
 from replace_etcd.record.unfinished_recovery import UnfinishedRecovery, unfinished_recovery
-from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
 from replace_etcd.survey.conclusions import (
     as_diagnosed,
     can_be_asked,
     forecast_replacement,
     member_of,
-    with_other_revision,
+    unfinished_rollout,
 )
-from replace_etcd.survey.one_etcd import examine_once
 from replace_etcd.toolbox import Toolbox
 
 ASKED_AT_ONCE = 32
-ANSWER_SECONDS = 3.0
 ALL_ANSWERS_SECONDS = 12.0
 """The time limit for all queries together, so that a survey of 500 clusters ends within 30 s even if none answers."""
 EXAMINATION_SECONDS = 8.0
 """The extra time, beyond `ALL_ANSWERS_SECONDS`, for the full examination of a single cluster."""
+TOO_LATE = "the survey's time limit expired before the log was read"
 
 
 @dataclass(frozen=True)
@@ -59,7 +53,7 @@ class ExaminedEtcd:
 
     etcd: HostedEtcd
     surveyed: SurveyedEtcd
-    evidence: Evidence | None
+    evidence: Observation | None
     diagnosis: EtcdDiagnosis | None
     refusals: list[str]
     """The errors of the queries to Ready pods that could not be asked, and that count as healthy."""
@@ -79,15 +73,11 @@ class EtcdSurvey:
         *,
         seconds: float | None = None,
     ) -> None:
-        """Without `tools`, neither logs nor Events are read."""
-        self._settings = settings
-        self._etcd = etcd
+        self._tools = replace(tools or etcd.tools, settings=settings)
         self._pods = pods
         self._nodes = nodes
-        self._tools = tools
         self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
-        self._seconds = seconds or ALL_ANSWERS_SECONDS
-        self._deadline = asyncio.get_running_loop().time() + self._seconds
+        self._deadline = asyncio.get_running_loop().time() + (seconds or ALL_ANSWERS_SECONDS)
         self.without_logs: set[str] = set()
         """The namespaces in which the worker lacks the permission to read logs."""
 
@@ -96,202 +86,143 @@ class EtcdSurvey:
         return (await self.examine(etcd, stateful_set, thoroughly=thoroughly)).surveyed
 
     async def examine(
-        self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False, trusts_ready: bool = True
+        self,
+        etcd: HostedEtcd,
+        stateful_set: Object,
+        *,
+        thoroughly: bool = False,
+        trusts_ready: bool = True,
+        is_alone: bool = False,
     ) -> ExaminedEtcd:
         """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked in any case."""
-        found = await self._examine_members(
-            etcd, stateful_set, thoroughly=thoroughly, trusts_ready=trusts_ready
-        )
-        # Only the record shows a recovery that has stopped members inside their pods, or has yet to start the clients.
-        may_be_held = thoroughly or found.surveyed.not_healthy or is_stopped_by_recovery(stateful_set)
-        if self._tools is None or not may_be_held:
-            return found
-        recovery = await unfinished_recovery(self._tools, stateful_set)
-        return self._held_by(recovery, found, stateful_set) if recovery else found
-
-    def _held_by(
-        self, recovery: UnfinishedRecovery, found: ExaminedEtcd, stateful_set: Object
-    ) -> ExaminedEtcd:
-        """Replace the diagnosis, whose advice could disturb the recovery, and list the members that it has stopped."""
-        names = pod_names(stateful_set | {"spec": stateful_set["spec"] | {"replicas": size_of(stateful_set)}})
-        members = found.surveyed.members or [member_of(name, None, None) for name in names]
-        has_quorum = found.surveyed.members and found.surveyed.replacement is not Replacement.RESTORE
-        surveyed = SurveyedEtcd(
-            namespace=found.etcd.namespace,
-            name=found.etcd.name,
-            members=members,
-            replacement=Replacement.REFUSED if has_quorum else Replacement.RESTORE,
-            why=f"{recovery.evidence}; {recovery.way_out}",
-        )
-        return replace(found, surveyed=surveyed, recovery=recovery)
-
-    async def _examine_members(
-        self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool, trusts_ready: bool
-    ) -> ExaminedEtcd:
         names = pod_names(stateful_set)
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
-        evidence: Evidence | None = None
-        diagnosis: EtcdDiagnosis | None = None
-        if names and etcd.namespace not in self._pods.forbidden:
-            members = [member_of(name, pods.get(name), self._nodes) for name in names]
-            is_ours = etcd.join_method is not JoinMethod.OPERATOR and not too_few(etcd.replicas)
-            all_ready = all(member.is_healthy for member in members)
-            if all_ready and not (thoroughly or trusts_ready):
-                evidence = await self._by_one_member(etcd, stateful_set, members)
-            if evidence is None and (thoroughly or not trusts_ready or (is_ours and not all_ready)):
-                evidence = await self._evidence(
-                    etcd, stateful_set, members, thoroughly=thoroughly or not trusts_ready
-                )
-        refusals = (
-            [each.answer.words for each in evidence.members if each.answer and _is_only_ready(each)]
-            if evidence
-            else []
-        )
-        if evidence is not None:
-            evidence = _trusting_readiness(evidence)
-            diagnosis = diagnose(evidence)
-            members = [as_diagnosed(*pair, diagnosis) for pair in zip(members, evidence.members, strict=True)]
-        other_revision = with_other_revision(stateful_set, pods)
-        replacement, why = forecast_replacement(members, etcd.why_not, other_revision, diagnosis)
-        if replacement is Replacement.POSSIBLE and etcd.provided_that:
-            why = f"if {etcd.provided_that}"
-        elif replacement is Replacement.RESTORE:
-            why = str(recover_instead(stateful_set, why))
+        observed, diagnosis, rollout = None, None, unfinished_rollout(stateful_set, pods)
+        if etcd.namespace not in self._pods.forbidden:
+            observed = await self._observed(
+                etcd, stateful_set, thoroughly=thoroughly, trusts_ready=trusts_ready
+            )
+            diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
+            members = [
+                as_diagnosed(member_of(each.name, pods.get(each.name), self._nodes), each, diagnosis)
+                for each in observed.members
+            ]
+        replacement, why = forecast_replacement(members, etcd, rollout, diagnosis)
+        # Only the record shows a recovery that has stopped members inside their pods, or has yet to start the clients.
+        has_failed, recovery = not all(member.is_healthy for member in members), None
+        if thoroughly or has_failed or is_stopped_by_recovery(stateful_set):
+            recovery = await unfinished_recovery(self._tools, stateful_set)
+        if recovery:
+            has_quorum = members and replacement is not Replacement.RESTORE
+            replacement = Replacement.REFUSED if has_quorum else Replacement.RESTORE
+            why, spec = f"{recovery.evidence}; {recovery.way_out}", stateful_set["spec"]
+            stopped = pod_names(stateful_set | {"spec": spec | {"replicas": size_of(stateful_set)}})
+            members = members or [member_of(name, None, None) for name in stopped]
+        if (
+            observed
+            and diagnosis
+            and (recovery or (not diagnosis.is_healthy and (thoroughly or not trusts_ready)))
+        ):
+            replica, way_out = (
+                await self._replica_being_replaced(observed),
+                recovery.way_out if recovery else None,
+            )
+            observed = replace(observed, unfinished_recovery=way_out, unfinished_replacement=replica)
+            diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
         surveyed = SurveyedEtcd(
             namespace=etcd.namespace,
             name=etcd.name,
             members=members,
             replacement=replacement,
             why=why,
-            diagnosis=diagnosis if diagnosis and not diagnosis.is_healthy else None,
+            diagnosis=diagnosis if diagnosis and not (diagnosis.is_healthy or recovery) else None,
         )
-        return ExaminedEtcd(etcd, surveyed, evidence, diagnosis, refusals)
+        refusals = [fact.why for fact in observed.unread if fact.what == STATUS] if observed else []
+        return ExaminedEtcd(etcd, surveyed, observed, diagnosis, refusals, recovery)
 
-    async def _by_one_member(
-        self, etcd: HostedEtcd, stateful_set: Object, members: list[SurveyedMember]
-    ) -> Evidence | None:
-        """Ask one member of a cluster whose pods are all Ready; None unless it answers as a healthy voter.
-
-        Its status shows the alarms of all members, a lost quorum, and an expired certificate. A probe may show none.
-        """
-        try:
-            async with asyncio.timeout_at(self._deadline), self._at_once:
-                container = await self._container(etcd, stateful_set["spec"]["template"])
-                answer = await self._answer(etcd.namespace, container, members[0].pod)
-        except TimeoutError:
-            return None
-        if not (answer.value and answer.value.is_healthy_voter):
-            return None
-        first, *others = [await self._member(etcd, stateful_set, member) for member in members]
-        return Evidence(
-            stateful_set, [replace(first, answer=answer), *others], self._now(), container=container
-        )
-
-    async def _evidence(
-        self, etcd: HostedEtcd, stateful_set: Object, members: list[SurveyedMember], *, thoroughly: bool
-    ) -> Evidence:
-        evidence = await self._examined(stateful_set) if thoroughly else None
-        if evidence is None:
-            found = await gather(*(self._member(etcd, stateful_set, member) for member in members))
-            evidence = Evidence(stateful_set, list(found), self._now())
-            has_alarm = any(map(alarms_in, evidence.statuses.values()))
-            # A pod that is Ready without a majority of the pods may be all that is left of the member list.
-            may_have_left = (
-                any(each.is_healthy for each in members) and diagnose(evidence).cure is Cure.RESTORE
+    async def _observed(
+        self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool, trusts_ready: bool
+    ) -> Observation:
+        """Observe the cluster as cheaply as possible, and in full if that leaves a doubt."""
+        members = [self._listed(etcd, name) for name in pod_names(stateful_set)]
+        observed = listed = Observation(stateful_set, members, now_of(self._tools.cluster))
+        all_ready = all(member.is_only_ready for member in members)
+        if not members or (all_ready and trusts_ready and not thoroughly):
+            return listed
+        if (
+            not thoroughly and all_ready
+        ):  # one status shows all alarms, a lost quorum, and an expired certificate
+            observed = await self._asking(listed, [members[0].name])
+            if members[0].name in observed.health.healthy_voters:
+                return observed
+        elif not thoroughly and trusts_ready:
+            observed = await self._asking(listed)
+        if thoroughly or not trusts_ready or _needs_examination(observed):
+            observed = await self._in_full(stateful_set) or (
+                await self._asking(listed) if observed is listed else observed
             )
-            may_be_new = (
-                not evidence.statuses
-                and any(map(has_no_history, found))
-                and not any(each.is_healthy for each in members)
-            )
-            if (has_alarm or may_have_left or may_be_new) and not thoroughly:
-                evidence = await self._examined(stateful_set) or evidence
-        if any(member.logs.is_forbidden for member in evidence.members):
+        if any(member.logs.is_forbidden and not member.status for member in observed.members):
             self.without_logs.add(etcd.namespace)
-        return evidence
+        return _trusting_readiness(observed)
 
-    def _now(self) -> datetime:
-        return now_of(self._tools.cluster) if self._tools else datetime.now(UTC)
+    def _listed(self, etcd: HostedEtcd, name: str) -> MemberEvidence:
+        pod, nodes = self._pods.pods.get((etcd.namespace, name), MISSING), self._nodes
+        if not pod.node or nodes is None:
+            return MemberEvidence(name, etcd.container, pod.pod)
+        node = NodeEvidence(pod.node, nodes.get(pod.node, False), is_deleted=pod.node not in nodes)
+        return MemberEvidence(name, etcd.container, pod.pod, node=node)
 
-    async def _examined(self, stateful_set: Object) -> Evidence | None:
-        """Collect the preflight's evidence; None without `tools`, after the deadline, or when rate-limited."""
-        if self._tools is None:
-            return None
-        try:
-            async with asyncio.timeout_at(self._deadline + EXAMINATION_SECONDS), self._at_once:
-                return await examine_once(self._tools, stateful_set, self._seconds + EXAMINATION_SECONDS)
-        except (TimeoutError, NotSent):
-            return None
-
-    async def _member(self, etcd: HostedEtcd, stateful_set: Object, member: SurveyedMember) -> MemberEvidence:
-        """Return a member's evidence from the listings; for a failed member, add status and logs until the deadline."""
-        pod = self._pods.pods.get((etcd.namespace, member.pod), MISSING)
-        node = None
-        if pod.node and self._nodes is not None:
-            node = NodeEvidence(
-                pod.node, self._nodes.get(pod.node, False), is_deleted=pod.node not in self._nodes
-            )
-        found = MemberEvidence(member.pod, etcd.container, pod.pod, node=node)
-        if member.is_healthy or (node and not node.is_ready):
-            return found
+    async def _asking(self, listed: Observation, only: list[str] | None = None) -> Observation:
+        """Ask the running members that are not Ready, or `only` these. After the deadline, the listing has to do."""
+        pods = {each.name: self._pods.pods.get((listed.namespace, each.name)) for each in listed.members}
+        only = only or [name for name, pod in pods.items() if can_be_asked(pod, self._nodes)]
         try:
             async with asyncio.timeout_at(self._deadline), self._at_once:
-                if can_be_asked(pod, self._nodes):
-                    container = await self._container(etcd, stateful_set["spec"]["template"])
-                    found = replace(found, answer=await self._answer(etcd.namespace, container, member.pod))
-                if self._tools is not None and not (found.status and found.status.is_healthy_voter):
-                    return await collect_member(self._tools.cluster, etcd.namespace, found)
-        except TimeoutError:
-            pass  # diagnose with the evidence collected so far
-        except (ClusterError, Unreachable) as error:
-            return replace(found, logs=Logs(unread=str(error)))
-        return replace(found, logs=Logs(unread="the survey's time limit expired before the log was read"))
+                objects = await read_objects(self._tools, listed.stateful_set, pods=[])
+                return await observe(self._tools, replace(objects, members=listed.members), only=only)
+        except (TimeoutError, NotSent, ClusterError, Unreachable) as error:
+            unread = Logs(unread=str(error) or TOO_LATE)
+            return replace(listed, members=[replace(each, logs=unread) for each in listed.members])
 
-    async def _container(self, etcd: HostedEtcd, template: Object) -> Object:
-        """Return the etcd container with the options from its ConfigMaps, which may hold its URLs and TLS files."""
-        config_maps = ConfigMaps()
-        if self._tools is not None:
-            config_maps = await read_config_maps(
-                self._tools.cluster,
-                etcd.namespace,
-                [template["spec"]],
-                etcd.container,
-                first_pod=f"{etcd.name}-0",
-            )
-        spec = spec_as_started(template, etcd.container, config_maps)
-        container: Object = spec["containers"][container_index(spec, etcd.container)]
-        return container
+    async def _in_full(self, stateful_set: Object) -> Observation | None:
+        with suppress(TimeoutError, NotSent):
+            async with asyncio.timeout_at(self._deadline + EXAMINATION_SECONDS), self._at_once:
+                return await observe(self._tools, await read_objects(self._tools, stateful_set))
+        return None
 
-    async def _answer(self, namespace: str, container: Object, pod: str) -> CommandOutcome[MemberStatus]:
-        """Query a member's status with the most likely etcdctl options; if those fail, try all other candidates."""
-
-        async def by(access: EtcdctlAccess) -> CommandOutcome[MemberStatus]:
-            place = ReachedBy(namespace, container["name"], access)
-            return await answer_of(partial(self._etcd.status, place, pod, seconds=ANSWER_SECONDS))
-
-        first, *_ = accesses(container, self._settings, namespace)
-        answer = await by(first)
-        if answer.kind is not OutcomeKind.FAILED and NO_ENV not in answer.words:
-            return answer
-        search = AccessSearch(container, self._settings, namespace, [answer.words])
-        answers: list[CommandOutcome[MemberStatus]] = []
-        while not any(each.value or each.is_denied for each in answers) and (others := search.untried()):
-            answers += await gather(*(by(access) for access in others))
-            search.failed_with(each.words for each in answers)
-        alive = [each for each in answers if each.value] + [
-            each for each in (answer, *answers) if each.is_denied
-        ]
-        silent = [each for each in answers if each.kind is OutcomeKind.NOT_REACHABLE]
-        return next(iter(alive + silent), answer)
+    async def _replica_being_replaced(self, observed: Observation) -> str:
+        with suppress(
+            Forbidden, KeyError, ValueError
+        ):  # the preflight of `plan` and `start` reports these cases
+            found = await self._tools.cluster.get(CONFIG_MAP, self._tools.settings.record, observed.namespace)
+            replica = Record.to_show(found["data"]).replica if found else ""
+            return replica if replica in pod_names(observed.stateful_set) else ""
+        return ""
 
 
-def _trusting_readiness(evidence: Evidence) -> Evidence:
-    members = [replace(each, answer=None) if _is_only_ready(each) else each for each in evidence.members]
-    return replace(evidence, members=members)
+def _needs_examination(observed: Observation) -> bool:
+    """Whether only the member list, the alarms or the volumes can show what helps."""
+    diagnosis = diagnose(observed)
+    if diagnosis.cure is Cure.RESTORE:  # a Ready pod may be all that is left of the member list
+        is_new = not observed.statuses and any(map(has_no_history, observed.members))
+        return (
+            is_new
+            or any(member.is_only_ready for member in observed.members)
+            or len(observed.members) < FEWEST
+        )
+    return len(diagnosis.failed) > 1 or any(map(alarms_in, observed.statuses.values()))
 
 
-def _is_only_ready(member: MemberEvidence) -> bool:
-    """Whether a Ready pod could not be queried, so that its readiness is better evidence than the failed query."""
-    is_expired = member.answer is not None and says_expired(member.answer.words)
-    return member.could_not_be_asked and is_ready(member.pod) and not is_expired
+def _trusting_readiness(observed: Observation) -> Observation:
+    """The readiness of a pod is better evidence than a query that failed, unless a certificate has expired."""
+    refused = {
+        each.name: Unread(STATUS, each.answer.words)
+        for each in observed.members
+        if each.answer
+        and each.could_not_be_asked
+        and is_ready(each.pod)
+        and not says_expired(each.answer.words)
+    }
+    members = [replace(each, answer=None) if each.name in refused else each for each in observed.members]
+    return replace(observed, members=members, unread=(*observed.unread, *refused.values()))

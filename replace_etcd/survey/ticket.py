@@ -9,9 +9,9 @@ from typing import Any
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import own_lines
-from replace_etcd.diagnosis.evidence import Evidence, MemberEvidence
 from replace_etcd.diagnosis.quoting import passwords_in, quoted, without_passwords
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 LOG_LINES = 40
 SHORTEST_SECRET = 4
@@ -27,26 +27,26 @@ _CLUSTER_TOKEN = re.compile(r"(?i)cluster.token=")
 _SECRET_NAME = re.compile(r"(?i)pass|pwd|secret|(?<!cluster.)token|credential|key(?!.file)")
 
 
-def evidence_for_ticket(diagnosed: Object, evidence: Evidence | None) -> Object:
+def evidence_for_ticket(diagnosed: Object, observed: Observation | None) -> Object:
     """Return the diagnosis of one cluster together with its evidence."""
-    if evidence is None:
+    if observed is None:
         return dict(_hidden(diagnosed, []))
-    spec, majority = evidence.stateful_set["spec"], evidence.majority
+    spec, majority = observed.stateful_set["spec"], observed.majority
     details = {
         "stateful_set": _only(spec, "replicas", "podManagementPolicy", "updateStrategy", "serviceName"),
-        "image": evidence.container.get("image"),
-        "resources": evidence.container.get("resources"),
-        "options": {name: value for name in OPTIONS if (value := option(evidence.container, name))},
+        "image": observed.container.get("image"),
+        "resources": observed.container.get("resources"),
+        "options": {name: value for name in OPTIONS if (value := option(observed.container, name))},
         "member_list": None if majority.members is None else [each.model_dump() for each in majority.members],
         "alarms": None if majority.alarms is None else [each.model_dump() for each in majority.alarms],
         "hashes": {pod: each.model_dump() for pod, each in (majority.hashes or {}).items()},
         "certificates": [
             {"pod": each.pod, "path": each.path, **each.certificate.model_dump(mode="json")}
-            for each in evidence.certificates
+            for each in observed.certificates
         ],
-        "members": [_member(each) for each in evidence.members],
+        "members": [_member(each) for each in observed.members],
     }
-    return dict(_hidden({**_without_scripts_output(diagnosed), "evidence": details}, _secrets(evidence)))
+    return dict(_hidden({**_without_scripts_output(diagnosed), "evidence": details}, _secrets(observed)))
 
 
 def _member(member: MemberEvidence) -> Object:
@@ -77,6 +77,7 @@ def _member(member: MemberEvidence) -> Object:
         "log": own_lines(member.logs.current, LOG_LINES),
         "previous_log": own_lines(member.logs.previous, LOG_LINES),
         "log_not_read": member.logs.unread,
+        "not_read": [vars(each) for each in member.unread],
     }
 
 
@@ -90,11 +91,11 @@ def _without_scripts_output(diagnosed: Object) -> Object:
     return dict(_hidden({**diagnosed, "diagnosis": diagnosis}, quotes))
 
 
-def _secrets(evidence: Evidence) -> list[str]:
+def _secrets(observed: Observation) -> list[str]:
     """Return the secrets that the manifests show, longest first, in case a message quotes one without its name."""
-    template = evidence.stateful_set["spec"]["template"]
-    pods = [template, *(member.pod for member in evidence.members if member.pod)]
-    containers = [evidence.container]
+    template = observed.stateful_set["spec"]["template"]
+    pods = [template, *(member.pod for member in observed.members if member.pod)]
+    containers = [observed.container]
     containers += [
         each
         for pod in pods
@@ -106,7 +107,7 @@ def _secrets(evidence: Evidence) -> list[str]:
         for container in containers
         for each in container.get("env") or []
     ]
-    for owner in (evidence.stateful_set, *pods):
+    for owner in (observed.stateful_set, *pods):
         named += ((owner.get("metadata") or {}).get("annotations") or {}).items()
     lines = [f"{name}={value}" for name, value in named if not value.startswith("{")]
     lines += [" ".join([*each.get("command", []), *each.get("args", [])]) for each in containers]

@@ -6,11 +6,11 @@ import pytest
 
 from activities.node import NodeActivities
 from replace_etcd.cluster import Object
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput
 from replace_etcd.preflight.pods.drain import check_drain
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.kubelet import Kubelet

@@ -17,13 +17,13 @@ from lab.control_plane import ControlPlane
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster, Object
 from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.janitor import Search
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LONG_AGO, StepInput
 from replace_etcd.preflight.credentials.rights import lock_rights
 from replace_etcd.preflight.node_holders import NAME, check_node_holders
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.record.node_holders import (
     HolderState,
     examine_holder,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from pathlib import Path
 
 import aiohttp
@@ -16,11 +17,12 @@ from replace_etcd.cluster import AdminCluster
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, Findings
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.credentials.etcd_access import require_majority
+from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.preflight.credentials.rights import Right
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.etcd import check_members
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.exec_node import node
@@ -44,9 +46,10 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     pod = await scratch.client.patch("pods", POD, {"status": status}, scratch.namespace, subresource="status")
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
     state = PreflightState(tools, ReplacementRequest(user_cluster=scratch.namespace), Findings())
-    state.container, state.stateful_set, state.pods = "main", {"spec": {"replicas": 1}}, {POD: pod}
-    assert not await require_majority(state, await read_statuses(Survivors(tools), state, state.pods))
-    (check,) = state.findings.checks
+    state.container, metadata = "main", {"name": "etcd", "namespace": scratch.namespace}
+    objects = Observation({"metadata": metadata}, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
+    await check_members(state, objects.with_answers(await read_statuses(Survivors(tools), state, [POD])))
+    check = state.findings.checks[-1]
     assert (check.name, "quorum" in check.evidence) == ("access to etcd", False)
     return check
 

@@ -10,7 +10,7 @@ from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.variables import Variables, variables_of
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.rights import (
     check_rights,
@@ -23,7 +23,7 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     template_rights,
 )
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace

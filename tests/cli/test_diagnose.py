@@ -10,6 +10,7 @@ from replace_etcd.cli.render import diagnose as render
 from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
 from replace_etcd.models.record import Record
+from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings
 from replace_etcd.survey import all_etcds
 from replace_etcd.survey.direct import survey_directly
@@ -29,7 +30,7 @@ async def backend(tmp_path):
 
 
 async def surveyed(backend):
-    return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None)).result
+    return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None, describe)).result
 
 
 async def test_a_fleet(backend, monkeypatch, capsys):

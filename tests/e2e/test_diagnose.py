@@ -48,7 +48,7 @@ async def assert_all_agree(backend, etcd):
     assert (surveyed.replacement, surveyed.diagnosis.problem) == ("refused", plan.diagnosis.problem)
 
 
-@carries_out("survey.next_step.after_lost_quorum")
+@carries_out("survey.direct._next_step")
 async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
     log = tmp_path / "audit.log"
     async with lab_backend(LabOptions(kubernetes="simulated", audit_log=log)) as backend:
@@ -93,7 +93,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("survey.next_step.next_step")
+@carries_out("diagnosis.next_action._advise")
 async def test_the_next_command_replaces_the_member(tmp_path):
     async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as product:
         kubeconfig = product.lab.kubeconfig

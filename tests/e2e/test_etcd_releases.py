@@ -10,21 +10,21 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from activities.doctor import check_health
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
-from replace_etcd.diagnosis.collect import ask_majority
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.phase import Phase
-from replace_etcd.preflight.state import Findings
+from replace_etcd.models.plan import Findings
+from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from replace_etcd.survey.one_etcd import check_health
 from tests.support.etcd_checks import NAMESPACE, check, deploy, refusals
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.loopback_etcd import FAILED, SURVIVORS, loopback_etcd
@@ -56,7 +56,8 @@ async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(bin
         target, client = await etcd.target(), Survivors(etcd.tools())
         await etcd.do(NAMES[0], "put", "key", "overwritten")
         revision = await etcd.compact_at_newest_revision()
-        view = await ask_majority(client, target, NAMES)  # the diagnosis
+        objects = await read_objects(etcd.tools(), deploy(etcd, etcd.initial_cluster))
+        view = (await observe(etcd.tools(), objects)).majority  # the diagnosis
         assert (len(view.hashes or ()), view.why_no_hashes) == (3, "")
 
         learner = await etcd.replace_with_learner()

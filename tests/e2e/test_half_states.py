@@ -17,9 +17,11 @@ from replace_etcd.settings import Settings
 from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import admit_again, deny
 from tests.support.lab.kubectl import Kubectl
+from tests.support.members_left import all_vote
 from tests.support.other_objects import pod_on, refused, said_of
 from tests.support.product import NAMESPACE, as_before, product_in_lab, replaced
-from tests.support.way_out import carries_out, carry_out, commands_in
+from tests.support.recovery import recover
+from tests.support.way_out import carries_out, carry_out, check_of, commands_in
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FAILED = "kube-etcd-1"
@@ -69,7 +71,7 @@ def way_out(plan, name):
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.members.membership.refuse_members_without_pod")
+@carries_out("diagnosis.membership.way_to_remove")
 async def test_plan_names_each_half_finished_change_and_its_remedy(tmp_path):
     async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
         await a_member_without_a_pod(harness, tmp_path)
@@ -148,17 +150,32 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path):
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.members.failed_member._one_at_a_time")
+@carries_out("diagnosis.membership.way_to_remove")
+async def test_two_of_five_members_come_back_as_the_refusal_advises(tmp_path):
+    """etcd adds no member while a listed one is not connected, so both are removed first."""
+    async with product_in_lab(LabOptions(kubernetes="simulated", members=5), tmp_path) as product:
+        for failed in ("kube-etcd-1", "kube-etcd-3"):
+            await product.destroy(failed)
+        await product.lab.start_traffic()
+        plan = (await product.result(await product.start())).plan
+        assert str(plan.diagnosis.next.way_out) == check_of(plan, "exactly one failed member").way_out
+        await carry_out(plan, "exactly one failed member", product.lab.kubeconfig, tmp_path)
+        plan = (await product.result(await product.start(dry_run=True))).plan
+        assert plan.diagnosis.next.kind == "add_members"
+        await all_vote(product, await recover(product, "kube-etcd"))
+
+
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
 async def test_two_of_five_members_are_replaced_one_after_the_other(tmp_path):
-    """etcd adds no member while a listed one is not connected: the plan leads through it, one refusal at a time."""
+    """Where no recovery can add them, one is removed by hand, and the plan leads through the rest."""
     async with product_in_lab(
         LabOptions(kubernetes="simulated", members=5, shapes=("on-delete",)), tmp_path
     ) as product:
         for failed in ("kube-etcd-1", "kube-etcd-3"):
             await product.destroy(failed)
-        refusal = await product.result(await product.start(failed_replica="kube-etcd-1"))
-        assert "no data is lost" in refusal.reason
-        await carry_out(refusal.plan, "exactly one failed member", product.lab.kubeconfig, tmp_path)
+        later = (await members(product.cluster))["https://kube-etcd-3.kube-etcd:2380"]
+        await typed(product.cluster, "member", "remove", later.id)
         for failed in ("kube-etcd-1", "kube-etcd-3"):
             refusal = await product.result(await product.start(failed_replica=failed))
             assert [check.name for check in refusal.plan.refusals] == ["--initial-cluster"], refusal.reason

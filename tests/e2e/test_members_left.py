@@ -42,7 +42,7 @@ async def abort_after(product, step):
         await asyncio.wait_for(handle.result(), WITHIN)
 
 
-@carries_out("diagnosis.members_left.add_by_recovery")
+@carries_out("diagnosis.membership.add_by_recovery")
 async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_run_is_terminated(tmp_path):
     async with lab(tmp_path) as product:
         await product.lab.start_traffic()

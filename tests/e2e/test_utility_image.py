@@ -6,7 +6,7 @@ from lab.fixture import facts_of
 from lab.options import LabOptions
 from replace_etcd.cluster import POD
 from replace_etcd.kubernetes.pods import trial_pod
-from replace_etcd.preflight.pods import utility_image
+from replace_etcd.preflight.trial import IMAGE
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.activity_harness import activities_in_lab
 from tests.support.other_objects import pod_on
@@ -31,7 +31,7 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
 
         async def tried(image, **fields):
             plan = await harness.plan({"utility_image": image}, **fields)
-            (check,) = [each for each in plan.checks if each.name == utility_image.NAME]
+            (check,) = [each for each in plan.checks if each.name == IMAGE]
             assert (plan.target is None) == (check.verdict == "refuse")
             return check
 

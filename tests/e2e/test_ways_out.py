@@ -202,20 +202,20 @@ async def claim_is_being_deleted(context):
 
 
 QUICK = [
-    Row("preflight.stateful_set.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
+    Row("diagnosis.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
     Row("preflight.stateful_set.rollout._way_back", "no rollout", template_that_no_pod_has),
 ]
 OTHERS = [
     Row("preflight.members.recent_starts.check_starts", "survivors' last start", as_it_is, only_reads=True),
-    Row("preflight.stateful_set.etcd_start._set_once", "etcd options", flag_and_variable),
-    Row("preflight.stateful_set.etcd_start._set_once", "etcd options", flag_and_config_map),
+    Row("diagnosis.etcd_start._set_once", "etcd options", flag_and_variable),
+    Row("diagnosis.etcd_start._set_once", "etcd options", flag_and_config_map),
     Row(
-        "preflight.stateful_set.etcd_start._list_variables",
+        "diagnosis.etcd_start._list_variables",
         "etcd options",
         variables_of_a_secret,
         only_reads=True,
     ),
-    Row("preflight.stateful_set.etcd_start._other_membership_changes", "membership", init_container_rejoins),
+    Row("diagnosis.etcd_start._other_membership_changes", "membership", init_container_rejoins),
     Row("preflight.objects._set_flag", FLAG, no_flag),
     Row("preflight.objects._set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"),
     Row(
@@ -230,7 +230,7 @@ OTHERS = [
         "no other manager",
         controller_applies_the_strategy,
     ),
-    Row("diagnosis.scaled_down.way_to_scale_back", "StatefulSet", scaled_to_two),
+    Row("diagnosis.membership.way_to_scale_back", "StatefulSet", scaled_to_two),
     Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume._give_back", "no other replacement", record_is_taken_by_hand),
@@ -307,13 +307,13 @@ async def name_of_the_copy_is_taken(context):
 
 WITH_A_CONFIG_MAP = [
     Row(
-        "preflight.stateful_set.etcd_start._remove_flags",
+        "diagnosis.etcd_start._remove_flags",
         "etcd options",
         flag_for_a_variable_in_use,
         editor="/- --data-dir=/d",
     ),
     Row(
-        "preflight.stateful_set.etcd_start._unforce_config_map",
+        "diagnosis.etcd_start._unforce_config_map",
         "--force-new-cluster",
         config_map_forces_a_new_cluster,
     ),

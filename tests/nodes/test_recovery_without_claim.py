@@ -54,7 +54,7 @@ async def test_two_deleted_pods_have_formed_an_empty_cluster(product):
     await product.lab.stop_traffic()
     await damage(product, pods[2], fault="hang")
     await product.backend.kubectl("delete", "pod", *pods[:2], "--grace-period=1")
-    await eventually(lambda: product.backend.etcdctl("get", "key"), "a cluster of the new pods")
+    await eventually(lambda: product.backend.etcdctl("get", "key", "-w", "json"), "a cluster of the new pods")
     result = await recovered(product, before)
     assert result.plan.recovery.source.name == pods[2]
 

@@ -8,6 +8,7 @@ from lab.fixture import user_cluster
 from lab.fixture.names import REPLICAS, SERVICE, node_of
 from lab.pki import LOOPBACK, Authority
 from replace_etcd.cli.render.diagnose import as_json_text
+from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings
 from replace_etcd.survey.direct import survey_directly
 from tests.support.lab.kubectl import Kubectl
@@ -33,7 +34,7 @@ async def diagnosed_when(kubeconfig: Path, namespace: str, holds):
     seen = []
 
     async def diagnosed():
-        found = await survey_directly(str(kubeconfig), Settings(), namespace)
+        found = await survey_directly(str(kubeconfig), Settings(), namespace, describe)
         seen[:] = json.loads(as_json_text(found.result))["etcds"] or [found.result.not_seen]
         return bool(found.result.etcds) and holds(seen[0])
 

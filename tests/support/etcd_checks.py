@@ -6,14 +6,20 @@ from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
-from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.observation.observe import WaitLimits
+from replace_etcd.preflight.etcd import check_etcd
+from replace_etcd.preflight.members.cause import check_silence
+from replace_etcd.preflight.members.survivors import check_survivors
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
+NO_WAITS = WaitLimits(answer=5, slow_answer=10, pause=0)
+"""A scripted cluster does not change by itself."""
 NAMESPACE = "user-cluster-1"
 INITIAL = ",".join(f"{name}=https://{name}:2380" for name in NAMES)
 

@@ -66,14 +66,13 @@ class RepeatingSteps(temporalio.client.Interceptor, Interceptor):
             async def execute_activity(self, input):
                 try:
                     result, info = await super().execute_activity(input), activity.info()
-                    if (key := (info.workflow_run_id, info.activity_id)) not in repeated:
-                        repeated.add(key)
-                        raise ClusterError(500, "InternalError", "the result is lost")
                 except ClusterError as error:
                     if "is lost" not in str(error):
                         raise
-                    kind = type(error).__name__
-                    raise ApplicationError(str(error), type=kind, next_retry_delay=RETRY_DELAY) from None
+                    raise ApplicationError(str(error), next_retry_delay=RETRY_DELAY) from None
+                if (key := (info.workflow_run_id, info.activity_id)) not in repeated:
+                    repeated.add(key)
+                    raise ApplicationError("the result is lost", next_retry_delay=RETRY_DELAY)
                 return result
 
         return Losing(next)

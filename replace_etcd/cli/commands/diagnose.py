@@ -17,6 +17,7 @@ from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
 from replace_etcd.models.diagnosed import Diagnosed, State
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings
 from replace_etcd.survey.direct import NoKubeconfig, survey_directly
 
@@ -40,7 +41,9 @@ async def diagnose(
     """
     request = requests.validated(SurveyRequest, {"user_cluster": user_cluster})
     try:
-        found = await survey_directly(os.environ.get("KUBECONFIG"), _settings(), request.user_cluster)
+        found = await survey_directly(
+            os.environ.get("KUBECONFIG"), _settings(), request.user_cluster, describe
+        )
     except NoKubeconfig as error:
         raise CliError(str(error)) from None
     if as_json:

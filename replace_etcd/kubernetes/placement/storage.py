@@ -26,3 +26,9 @@ def volume_problem(name: str, volume: Object | None) -> str:
             filter(None, [f"PersistentVolume {name} is {status['phase']}", status.get("message")])
         )
     return ""
+
+
+def claims_of(pod: Object) -> list[str]:
+    """Return the names of the claims that a pod mounts."""
+    volumes = pod["spec"].get("volumes") or []
+    return [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]

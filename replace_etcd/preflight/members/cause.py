@@ -1,11 +1,19 @@
-"""Preflight: checks that a replacement cures the diagnosed cause of the failure."""
+"""Preflight: confirms that the failed member is silent, and that a replacement cures the cause of its failure."""
 
-from replace_etcd.diagnosis.evidence import MemberEvidence
-from replace_etcd.etcd.quorum import quorum
+import time
+
+from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd.command_results import CommandOutcome, denial_in
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS, Survivors, container_runs
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, Problem
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.plan import Findings
+from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.preflight.state import PreflightState
 
+SILENT = "the failed member is silent"
 NAME = "cause of the failure"
 LOGS = "log of the failed member"
 BY_AN_UNFINISHED_REPLACEMENT = (Cause.UNSCHEDULABLE, Cause.TERMINATING, Cause.STARTING, Cause.CONTAINER)
@@ -20,6 +28,48 @@ LOSES_DATA = (
 GRANT_LOGS = (
     "grant the worker get on pods/log (see deploy/kubernetes/rbac.yaml); until then, read the log yourself"
 )
+
+
+async def check_silence(state: PreflightState) -> None:
+    """Confirm from a survivor that the failed member does not answer, then check the cause of its failure."""
+    has_answered = state.observed is not None and state.replica in state.observed.statuses
+    if not state.is_removed and not has_answered:
+        await _ask_from_a_survivor(state)
+    check_cause(state)
+
+
+async def _ask_from_a_survivor(state: PreflightState) -> None:
+    """Probe the failed member's client URLs from a survivor, and refuse if the member answers.
+
+    A member may be serving although an exec into its own pod fails. Probing a dead member takes the whole timeout. If
+    the container was not running, the member is already known to have been down at the first query, so a shorter probe
+    is enough to detect a recovery.
+    """
+    survivors = Survivors(state.tools)
+    runs = container_runs(state.pods[state.replica], state.container)
+    seconds = PROBE_SECONDS if runs else LAST_PROBE_SECONDS
+    state.asked_in_vain_at = time.monotonic() if runs else state.asked_at
+    for url in state.failed_member.client_urls:
+        try:
+            status = await survivors.status(state, state.survivors[0].pod, endpoint=url, seconds=seconds)
+        except CommandFailed as error:
+            if denial_in(str(error)):
+                evidence = f"{url} answers, but denies its status: {error}"
+                state.findings.refuse(SILENT, evidence, way_to_ask([str(error)]))
+                return
+            if state.cause is Cause.NOT_ASKED:
+                _observe(state, ClusterHealth({}, {state.replica: CommandOutcome(error=error)}))
+            continue
+        if status.member_id == state.failed_member.id:
+            _observe(state, ClusterHealth({state.replica: status}))
+            state.findings.refuse(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
+            return
+    state.findings.ok(SILENT, "a probe from a survivor confirms that the failed member does not answer")
+
+
+def _observe(state: PreflightState, answer: ClusterHealth) -> None:
+    if state.observed is not None:
+        state.adopt(state.observed.with_answers(answer))
 
 
 def check_cause(state: PreflightState) -> None:
@@ -45,35 +95,17 @@ def check_cause(state: PreflightState) -> None:
         state.findings.refuse(NAME, str(found), way_out)
     if state.diagnosis and found.cause.cure is not Cure.REPLACE and (is_explained or state.is_removed):
         summary = f"The replacement of {state.replica} is not finished, and {found}. A new run resumes the replacement."
-        state.diagnosis = state.diagnosis.model_copy(update={"cure": Cure.REPLACE, "summary": summary})
-    members = state.evidence.members if state.evidence and not state.is_removed else []
+        resumed = {"cure": Cure.REPLACE, "summary": summary, "next": None}
+        state.diagnosis = state.diagnosis.model_copy(update=resumed)
+    members = state.observed.members if state.observed and not state.is_removed else []
     # The permissions check already reports a missing permission to read logs.
     warn_of_unread_logs([member for member in members if not member.logs.is_forbidden], state.findings)
-
-
-def refuse_if_no_member_is_the_cause(state: PreflightState) -> None:
-    """Refuse if the cluster is unhealthy although no member has failed, for example because of a NOSPACE alarm."""
-    diagnosis = state.diagnosis
-    if diagnosis and diagnosis.way_out and not diagnosis.failed and state.record is None:
-        state.findings.refuse(NAME, diagnosis.summary, diagnosis.way_out)
-
-
-def refuse_if_majority_is_kept_apart(state: PreflightState) -> bool:
-    """Refuse if a problem of the whole cluster explains why no majority answers, and return whether that is so."""
-    diagnosis = state.diagnosis
-    if len(state.statuses) >= quorum(state.voters) or not (diagnosis and diagnosis.way_out):
-        return False
-    is_scaled_down = state.evidence is not None and state.evidence.claims_without_replica
-    if diagnosis.problem not in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED) and not is_scaled_down:
-        return False
-    state.findings.refuse(NAME, diagnosis.summary, diagnosis.way_out, fatal=True)
-    return True
 
 
 def warn_of_unread_logs(members: list[MemberEvidence], findings: Findings) -> None:
     """Warn about each member that was diagnosed without its log, and name the permission if that is what is missing."""
     for member in members:
         has_node = member.node is None or member.node.is_ready
-        if member.logs.unread and has_node:
+        if member.logs.unread and has_node and not (member.status and member.status.is_healthy_voter):
             way_out = GRANT_LOGS if member.logs.is_forbidden else "read the log yourself"
             findings.warn(LOGS, f"{member.name} is diagnosed without its log: {member.logs.unread}", way_out)

@@ -1,15 +1,12 @@
 """Preflight: identifies the failed member, and the replica that it belongs to."""
 
+from replace_etcd.diagnosis.membership import way_to_remove
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.target import Survivor
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.membership import (
-    command_for_people,
-    refuse_members_without_pod,
-    without_a_pod,
-)
+from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.members.resume import (
     resume_from_removed,
     resume_with_all_answering,
@@ -26,14 +23,9 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
     answered = {status.member_id for status in state.statuses.values()}
     failed = [member for member in state.members if member.id not in answered]
     silent = list(health.silent)
-    if len(failed) > len(silent) and (strangers := without_a_pod(failed, silent)):
-        refuse_members_without_pod(state, strangers)
-        return False
     if len(failed) > 1:
         evidence = f"{describe_members(failed)} have failed; {len(state.statuses)} of {state.voters} answer"
-        state.findings.refuse(
-            "exactly one failed member", evidence, _one_at_a_time(state, failed), fatal=True
-        )
+        state.findings.refuse("exactly one failed member", evidence, _remove_first(state, failed), fatal=True)
         return False
     silent = _without_pods_for_later(state, failed, silent)
     evidence = (
@@ -99,17 +91,14 @@ def _survivors(state: PreflightState) -> list[Survivor]:
     ]
 
 
-def _one_at_a_time(state: PreflightState, failed: list[Member]) -> WayOut:
-    """Return the remedy for several failed members. The quorum holds, or the member list could not have been read."""
-    named = state.request.failed_replica
-    later = next((member for member in failed if named is None or not belongs_to(member, named)), failed[0])
-    command = command_for_people(state, ["member", "remove", later.id])
-    sentence = (
-        "no data is lost, because the healthy members have a quorum, but etcd adds no member while an existing member"
-        f" is disconnected: recover one of the failed members; or remove {later.name or later.id}, and replace the"
-        " other failed member first"
+def _remove_first(state: PreflightState, failed: list[Member]) -> WayOut:
+    """Return the remedy for several failed members. An unfinished replacement keeps its own member."""
+    if state.record is None or state.observed is None:
+        return state.advice
+    others = [member for member in failed if not belongs_to(member, state.record.replica)]
+    return way_to_remove(
+        state.observed, others, "etcd adds no member while another is disconnected: remove it"
     )
-    return WayOut(sentence=sentence, commands=[command])
 
 
 def _has_peer_url(state: PreflightState) -> bool:

@@ -8,10 +8,9 @@ from the etcd options in the pod template.
 import re
 from collections import defaultdict
 
-from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.models.plan import Member
-from replace_etcd.preflight.proof import refuse_unless_removed
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
 
 NAME = "member add"
 EDIT = "correct the pod template, and set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
@@ -111,6 +110,5 @@ def _minor(text: str) -> int | None:
 
 def _option(state: PreflightState, name: str) -> str:
     """Return an etcd option of the new pod; empty if it is not set, or if a script computes its value."""
-    container = state.etcd_container
-    value = expand(option(container, name) or "", container, state.replica, state.namespace)
+    value = state.objects.option_of(state.replica, name)
     return "" if re.search(r"[$`]", value) else value

@@ -1,40 +1,20 @@
 """Preflight: checks that the member list, the pods and the template's `--initial-cluster` agree. No I/O."""
 
-from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
+from replace_etcd.diagnosis.membership import initial_cluster_of, peer_urls_of
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN
-from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import container_index, option
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
 
 _VARIABLE = "ETCD_INITIAL_CLUSTER"
-
-
-def without_a_pod(failed: list[Member], silent: Iterable[str]) -> list[Member]:
-    """Return those of the failed members that belong to none of the unresponsive (`silent`) pods."""
-    pods = list(silent)
-    return [member for member in failed if not any(belongs_to(member, pod) for pod in pods)]
-
-
-def refuse_members_without_pod(state: PreflightState, members: list[Member]) -> None:
-    """Refuse members without a pod, which count for the quorum but never start; the remedy removes them."""
-    kinds = [
-        f"{'learner' if each.learner else 'member'} {each.id}"
-        f" ({each.name or 'never started'}, {', '.join(each.peer_urls)})"
-        for each in members
-    ]
-    name, replicas = state.stateful_set_name, state.stateful_set["spec"]["replicas"]
-    evidence = f"{'; '.join(kinds)}: no pod of StatefulSet {name} ({replicas} replicas) runs this member"
-    commands = [command_for_people(state, ["member", "remove", each.id]) for each in members]
-    way_out = WayOut(sentence="remove it, then start again", commands=commands)
-    state.findings.refuse("every member has a pod", evidence, way_out, fatal=True)
 
 
 def command_for_people(state: PreflightState, arguments: list[str]) -> str:
@@ -44,11 +24,12 @@ def command_for_people(state: PreflightState, arguments: list[str]) -> str:
 
 def listed_by_template(state: PreflightState) -> Member:
     """Return the member, without an id, as the pod of the replica would name it."""
-    name, client_urls = _value(state, "name") or state.replica, _value(state, "advertise-client-urls")
+    objects, pod = state.objects, state.replica
+    name, client_urls = objects.option_of(pod, "name") or pod, objects.option_of(pod, "advertise-client-urls")
     return Member(
         id="",
         name=name,
-        peer_urls=peer_urls_by_template(state, name),
+        peer_urls=peer_urls_of(objects, pod, name, state.members),
         client_urls=client_urls.split(",") if client_urls else [],
     )
 
@@ -56,24 +37,6 @@ def listed_by_template(state: PreflightState) -> Member:
 def initial_cluster_then(state: PreflightState) -> str:
     """Return the `--initial-cluster` with which the replica's new member starts."""
     return _as_flag(_members_after_adding(state))
-
-
-def peer_urls_by_template(state: PreflightState, name: str) -> list[str]:
-    """Return the peer URLs for a member that is not listed; empty if they cannot be derived.
-
-    They come from the options in the pod template, or else follow the pattern of the other members' URLs.
-    """
-    advertised = _value(state, "initial-advertise-peer-urls")
-    if advertised and "$" not in advertised:
-        return advertised.split(",")
-    if of_name := [url for each, url in _initial_cluster(state) if each == name]:
-        return of_name
-    urls = {member.id: member.peer_urls for member in state.members}
-    patterns = {
-        tuple(url.replace(pod, state.replica) for url in urls.get(status.member_id, []) if pod in url)
-        for pod, status in state.statuses.items()
-    }
-    return list(patterns.pop()) if len(patterns) == 1 else []
 
 
 def check_initial_cluster(state: PreflightState) -> None:
@@ -84,7 +47,7 @@ def check_initial_cluster(state: PreflightState) -> None:
     if state.resume is not None and state.resume.step is Phase.RESTORING:
         return
     name, listed = "--initial-cluster", _members_after_adding(state)
-    given = _initial_cluster(state)
+    given = initial_cluster_of(state.objects, state.replica)
     if not given and not state.joining.workflow_adds_member:
         state.findings.ok(name, "left to the image")
         return
@@ -138,22 +101,6 @@ def _members_after_adding(state: PreflightState) -> list[tuple[str, str]]:
 
 def _as_flag(members: list[tuple[str, str]]) -> str:
     return ",".join(f"{name}={url}" for name, url in members)
-
-
-def _initial_cluster(state: PreflightState) -> list[tuple[str, str]]:
-    return list(_entries(_value(state, "initial-cluster")))
-
-
-def _entries(text: str) -> Iterator[tuple[str, str]]:
-    for entry in text.split(",") if "$" not in text else ():
-        name, equals, url = entry.strip().partition("=")
-        if equals:
-            yield name, url
-
-
-def _value(state: PreflightState, name: str) -> str:
-    container = state.etcd_container
-    return expand(option(container, name) or "", container, state.replica, state.namespace)
 
 
 def _host(url: str) -> str:

@@ -1,20 +1,44 @@
 """Preflight: checks that the survivors keep the quorum without the failed member, and that they have the same data."""
 
-from replace_etcd.diagnosis.judge import NO_QUORUM
+from collections.abc import Collection
+
+from replace_etcd.diagnosis.judge import NO_QUORUM, WHOSE_DATA
+from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.etcd.etcdctl import CORRUPT, USER_LIST, Alarm
+from replace_etcd.etcd.etcdctl import (
+    CORRUPT,
+    NEWEST_TESTED,
+    USER_LIST,
+    Alarm,
+    MemberStatus,
+    is_newer_than_tested,
+    known_to_corrupt,
+)
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.root_identity import ASK_FOR_SECRET, plan_client_pod
+from replace_etcd.preflight.credentials.root_identity import plan_client_pod
 from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.snapshot.on_worker import worker_side
 
 NO_ANSWER = "find out why these members report their status but fail this command, then start again"
+
+
+async def check_survivors(state: PreflightState) -> None:
+    """Run the checks of this module."""
+    first, etcd = state.survivors[0].pod, EtcdClient(state.tools)
+    alarms = state.observed.majority.alarms if state.observed else None
+    check_statuses(state)
+    check_alarms(state, await etcd.alarms_by(state, first) if alarms is None else alarms)
+    check_etcd_version(state.statuses.values(), state.findings)
+    if await may_administer(state, etcd, first):
+        await check_hashes(state, etcd)
+    check_snapshot(state)
 
 
 def check_statuses(state: PreflightState) -> None:
@@ -69,7 +93,9 @@ def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
         state.findings.warn("alarm of the failed member", evidence)
         if state.resume is not None and state.is_removed:
             state.resume = state.resume.model_copy(update={"alarm_stands": True})
-    way_out = "fix the cause of the alarm, and disarm the alarm first"
+    way_out: WayOut | str = "fix the cause of the alarm, and disarm the alarm first"
+    if state.diagnosis and state.diagnosis.problem:
+        way_out = state.advice
     state.findings.judge(
         "no alarm", not others, ", ".join(others) or "the survivors have no active alarm", way_out
     )
@@ -119,9 +145,9 @@ async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str)
 
 async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
     """Refuse unless all survivors have the same `hashkv`, because the new member could copy corrupt data."""
-    way_out = "the new member could copy a corrupt survivor: restore from a snapshot"
+    way_out = WHOSE_DATA
     pods = [survivor.pod for survivor in state.survivors]
-    known = (state.evidence.majority.hashes if state.evidence else None) or {}
+    known = (state.observed.majority.hashes if state.observed else None) or {}
     try:
         hashes = known if set(pods) <= set(known) else await read_hashes(survivors, state, pods)
         wrong = difference_of({pod: hashes[pod] for pod in pods})
@@ -143,3 +169,27 @@ def check_snapshot(state: PreflightState) -> None:
     problem, _, way_out = worker_side(settings, size).rpartition(": ")
     evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {settings.snapshot_dir}"
     findings.judge("snapshot", not problem, evidence, f"{way_out}, then start again")
+
+
+def check_etcd_version(statuses: Collection[MemberStatus], findings: Findings) -> None:
+    """Report the members' releases, as a warning if any deserves care."""
+    if not warn_of_etcd_version(statuses, findings):
+        findings.ok("version", f"etcd {', '.join(sorted({status.version for status in statuses}))}")
+
+
+def warn_of_etcd_version(statuses: Collection[MemberStatus], findings: Findings) -> bool:
+    """Warn of a release that corrupts data when killed, or is newer than those tested; return whether there is one."""
+    versions = sorted({status.version for status in statuses})
+    corrupting = ", ".join(filter(known_to_corrupt, versions))
+    untested = ", ".join(filter(is_newer_than_tested, versions))
+    if corrupting:
+        evidence = f"etcd {corrupting} is known to corrupt data when killed"
+        findings.warn("version", evidence, "upgrade etcd after the replacement")
+    if untested:
+        tested = ".".join(map(str, NEWEST_TESTED))
+        evidence = (
+            f"etcd {untested} is newer than {tested}, the newest release that replace-etcd was tested with"
+        )
+        way_out = "upgrade replace-etcd, or read etcd's changelog for changes to membership and to etcdctl"
+        findings.warn("version", evidence, way_out)
+    return bool(corrupting or untested)

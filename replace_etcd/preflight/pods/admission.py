@@ -8,15 +8,13 @@ from collections.abc import Callable
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import Conflict, ReplacementError
 from replace_etcd.kubernetes.pods.client_pod import client_pod
-from replace_etcd.kubernetes.pods.pod_fields import resource_choices
 from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
+from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.state import PreflightState, is_transient
 
 NAME = "admission of the utility Pod"
-MOST_DRY_RUNS = 6
-WAY_OUT = "raise the quota, or change the policy so that it admits this Pod, then start again"
 
 
 async def admit_pods(
@@ -25,28 +23,21 @@ async def admit_pods(
     pods: Callable[[PreflightState, ReplacementTarget], list[Object]] | None = None,
 ) -> ReplacementTarget:
     """Return the target with the smallest resources for which the API server admits every Pod that the run creates."""
-    template = state.stateful_set["spec"]["template"]["spec"]
-    tried: list[Object] = []
-    refusals: list[str] = []
-    for _ in range(MOST_DRY_RUNS):
-        choices = resource_choices(template, state.etcd_container, " ".join(refusals))
-        resources = next((choice for choice in choices if choice not in tried), None)
-        if resources is None:
-            break
-        tried.append(resources)
-        chosen = target.model_copy(update={"resources": resources})
-        manifests = (pods or _manifests)(state, chosen)
-        if refusal := await _first_refusal(state, manifests):
-            refusals.append(refusal)
-            continue
-        if manifests:
-            names = ", ".join(manifest["metadata"]["name"] for manifest in manifests)
-            state.findings.ok(NAME, f"admitted in a dry run: {names}")
-        return chosen
-    # After the wipe, these Pods may already exist and use up the quota that the dry run needs, so only warn.
-    report = state.findings.warn if state.joins_only else state.findings.refuse
-    report(NAME, f"refused in a dry run: {refusals[0]}", WAY_OUT)
-    return target.model_copy(update={"resources": tried[0]})
+
+    def manifests(resources: Object) -> list[Object]:
+        return (pods or _manifests)(state, target.model_copy(update={"resources": resources}))
+
+    resources, refusal = await smallest_admitted(
+        state.stateful_set["spec"]["template"]["spec"],
+        state.etcd_container,
+        lambda resources: _first_refusal(state, manifests(resources)),
+    )
+    if refusal:  # after the wipe, these Pods may already exist and use up the quota that the dry run needs
+        report = state.findings.warn if state.joins_only else state.findings.refuse
+        report(NAME, f"refused in a dry run: {refusal}", NOT_ADMITTED)
+    elif names := ", ".join(manifest["metadata"]["name"] for manifest in manifests(resources)):
+        state.findings.ok(NAME, f"admitted in a dry run: {names}")
+    return target.model_copy(update={"resources": resources})
 
 
 def _manifests(state: PreflightState, target: ReplacementTarget) -> list[Object]:

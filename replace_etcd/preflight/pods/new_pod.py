@@ -31,8 +31,7 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.pods.image_trial import check_images
 from replace_etcd.preflight.pods.placement import other_fitting_nodes
-from replace_etcd.preflight.proof import refuse_unless_removed, report_check_error
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, report_check_error
 from replace_etcd.runtime.gather import gather
 
 DEFAULT_SCHEDULER = "default-scheduler"

@@ -7,14 +7,12 @@ member only if the image has no scripts, or scripts that accept a listed member.
 """
 
 import posixpath
-from collections.abc import Iterable
 
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     ACCEPTS_LISTED_MEMBER,
-    ENTRYPOINT,
     MEMBER_ID_FILE,
     RECOVERY_MARKER,
     REMOVAL_MARKER,
@@ -27,11 +25,10 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import NotRead, read_entrypoint, read_files
 from replace_etcd.preflight.members.resume import original_flag
-from replace_etcd.preflight.proof import refuse_unless_removed, report_check_error
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, report_check_error
 from replace_etcd.preflight.stateful_set import controllers as who_replaces
-from replace_etcd.preflight.stateful_set.image_files import NoReader, NotRead, read_files
 from replace_etcd.preflight.stateful_set.pre_stop import check_pre_stop_hooks
 
 NAME = "scripts of the image"
@@ -47,18 +44,10 @@ async def check_image_scripts(state: PreflightState) -> None:
         report_check_error(state, NAME, error)
 
 
-async def read_entrypoint(state: PreflightState, pods: Iterable[str]) -> str:
-    """Return the start scripts of etcd's image; empty if the image has none. `NotRead` if that is not known."""
-    try:
-        return await read_files(state, state.etcd_container, ENTRYPOINT, pods)
-    except NoReader:  # the scripts need a shell
-        return ""
-
-
 async def _check_entrypoint(state: PreflightState) -> None:
     scripts, unread = "", ""
     try:
-        scripts = await read_entrypoint(state, _survivors(state))
+        scripts = await read_entrypoint(state.tools.cluster, state.objects, _survivors(state))
     except NotRead as error:
         unread = f"the start scripts were not read: {error}"
     if not state.joining.workflow_adds_member:
@@ -147,7 +136,9 @@ async def _check_restores(state: PreflightState) -> None:
     if not is_on(container, "disaster-recovery"):
         return
     try:
-        if not await read_files(state, container, [RECOVERY_MARKER], _survivors(state)):
+        if not await read_files(
+            state.tools.cluster, state.objects, container, [RECOVERY_MARKER], _survivors(state)
+        ):
             return
         found = f"{RECOVERY_MARKER} exists"
     except NotRead as error:

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, without_comments
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.observation.files import NotRead, read_files
 from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.image_files import NotRead, read_files
 
 NAME = "preStop hook"
 REMOVES = "runs `member remove`"
@@ -74,9 +74,10 @@ async def _what_it_does(state: PreflightState, container: Object) -> str:
     if "exec" not in hook:
         return "" if "sleep" in hook else "sends a request, which may remove the member"
     text = _without_shell(hook["exec"].get("command") or [])
+    survivors = [each.pod for each in state.survivors]
     for path in dict.fromkeys(_SCRIPT.findall(text)):
         try:
-            script = await read_files(state, container, [path], (each.pod for each in state.survivors))
+            script = await read_files(state.tools.cluster, state.objects, container, [path], survivors)
         except NotRead as error:
             return f"may remove the member: {path} was not read ({error})"
         text = text.replace(path, f"\n{without_comments(script)}\n") if script else text

@@ -8,13 +8,12 @@ remedy removes the member first, and deletes the pod only if that succeeds. The 
 from replace_etcd.cluster import CLAIM, VOLUME, Object
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl, patch
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
-from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
+from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of, volume_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.membership import command_for_people
-from replace_etcd.preflight.proof import refuse_unless_removed
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.new_volume import claim_being_left, claims_of
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
+from replace_etcd.preflight.storage.new_volume import claim_being_left
 
 NAME = "volume of the new pod"
 

@@ -13,6 +13,7 @@ from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.placement.binding import Binding, class_of, matching_volumes, predict_binding
 from replace_etcd.kubernetes.placement.nodes import is_deleted, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.preflight.state import PreflightState
@@ -103,12 +104,6 @@ def _new_claim(state: PreflightState) -> Object | None:
 
 def _other_claims(state: PreflightState) -> list[str]:
     return [each for each in claims_of(state.pods[state.replica]) if each != state.claim["metadata"]["name"]]
-
-
-def claims_of(pod: Object) -> list[str]:
-    """Return the names of the claims that a pod mounts."""
-    volumes = pod["spec"].get("volumes") or []
-    return [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]
 
 
 async def _predict(state: PreflightState, claim: Object, places: list[Object]) -> Binding:

@@ -19,8 +19,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.rights import GRANT, missing_rights, pod_volume_rights
 from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.members.resume import original_flag
-from replace_etcd.preflight.proof import refuse_unless_removed
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
 from replace_etcd.preflight.storage.volume import BESIDE_THE_DATABASE, ROOM
 
 SAME_NODE, ALONE, DEAD_NODE = (

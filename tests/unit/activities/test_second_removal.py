@@ -9,12 +9,12 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.joining import successor_of
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member
+from replace_etcd.models.plan import Findings, Member
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.members.resume import resume_with_all_answering, resume_with_silent_member
 from replace_etcd.preflight.plan import target_of
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import stateful_set

@@ -18,11 +18,11 @@ from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.pods.pod_fields import security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, why_not_ready
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import Fence, StepInput
-from replace_etcd.preflight.pods.utility_image import check_image_on_node, utility_image_fields
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.trial import check_image_on_node
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.ready_pods import Cluster
 from tests.support.script import TARGET
@@ -103,9 +103,9 @@ def test_configured_image_takes_precedence_over_the_public_image(
 ) -> None:
     state = PreflightState(ScriptedEtcd().tools(**settings), REQUEST, Findings(), container="etcd")
     state.stateful_set = stateful_set(name)
-    assert utility_image_fields(state)["utility_image"] == (image or "")
+    assert state.utility_image_fields["utility_image"] == (image or "")
     if image is None:  # the vendor's two images have the same user
-        assert utility_image_fields(state)["security_contexts"] == {}
+        assert state.utility_image_fields["security_contexts"] == {}
 
 
 def test_failed_image_pull_names_the_image_to_mirror() -> None:

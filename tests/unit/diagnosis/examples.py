@@ -3,12 +3,12 @@
 import json
 from datetime import UTC, datetime, timedelta
 
-from replace_etcd.diagnosis.evidence import Evidence, Logs, MajorityView, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import CommandFailed, NotStarted
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import HashKv, MemberStatus
 from replace_etcd.models.plan import Member
+from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, Observation
 
 NOW = datetime(2026, 1, 1, 3, tzinfo=UTC)
 NAMES = [f"etcd-{ordinal}" for ordinal in range(3)]
@@ -63,7 +63,7 @@ def event(reason, message):
 def diagnosed(*changed, **view):
     members = {member.name: member for member in (*map(answering, range(3)), *changed)}
     majority = MajorityView(**({"members": LISTED} | view))
-    return diagnose(Evidence(STATEFUL_SET, list(members.values()), NOW, majority))
+    return diagnose(Observation(STATEFUL_SET, list(members.values()), NOW, majority))
 
 
 def hashes(*values):

@@ -9,12 +9,12 @@ import pytest
 
 from replace_etcd.diagnosis.etcd_log import read_log
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, Trouble
-from replace_etcd.diagnosis.evidence import Logs, NodeEvidence
 from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
 from replace_etcd.diagnosis.process import TROUBLES
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis.examples import (
     BACK_OFF,
     DAMAGED,

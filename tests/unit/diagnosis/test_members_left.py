@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.diagnosis.evidence import Evidence, MajorityView
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.models.etcd_diagnosis import Cure, Problem
+from replace_etcd.observation.value import MajorityView, Observation
 from tests.unit.diagnosis.examples import DAMAGED, LISTED, NOW, STATEFUL_SET, answering, crashed, diagnosed
 
 DOWN = (crashed(DAMAGED, ordinal=1), crashed(DAMAGED, ordinal=2))
@@ -34,7 +34,7 @@ def test_a_second_cluster_of_one_member_leaves_it_open_which_has_the_data():
 def test_a_voter_that_was_added_and_never_started_does_not_hide_the_quorum():
     five = [*map(answering, (0, 1)), *(replace(DOWN[1], name=f"etcd-{n}") for n in (2, 3, 4))]
     listed = [*LISTED[:2], LISTED[2].model_copy(update={"name": ""})]
-    diagnosis = diagnose(Evidence(STATEFUL_SET, five, NOW, MajorityView(listed)))
+    diagnosis = diagnose(Observation(STATEFUL_SET, five, NOW, MajorityView(listed)))
     assert (diagnosis.problem, len(diagnosis.failed)) == (Problem.MEMBERS_LEFT, 3)
 
 
@@ -47,6 +47,8 @@ def test_the_recovery_is_named_only_where_it_can_add_members(has_claims, labels,
         "template": {"metadata": {"labels": labels}, "spec": {}},
         "volumeClaimTemplates": [{}] * has_claims,
     }
-    evidence = Evidence(STATEFUL_SET | {"spec": spec}, [answering(0), *DOWN], NOW, MajorityView(LISTED[:1]))
+    evidence = Observation(
+        STATEFUL_SET | {"spec": spec}, [answering(0), *DOWN], NOW, MajorityView(LISTED[:1])
+    )
     command = "replace-etcd recover --user-cluster tenant --stateful-set etcd"
     assert diagnose(evidence).way_out.commands == [command] * by_recovery

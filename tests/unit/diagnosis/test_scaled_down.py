@@ -2,20 +2,22 @@
 
 import pytest
 
-from replace_etcd.diagnosis.evidence import Evidence
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.scaled_down import of_members
 from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.observation.value import MemberEvidence, Observation
 from tests.unit.diagnosis.examples import DAMAGED, NOW, STATEFUL_SET, answering, crashed
 
 CLAIMS = {"etcd-1": "data-etcd-1", "etcd-2": "data-etcd-2"}
+FORMER = [
+    MemberEvidence(pod, "etcd", None, claims=[{"metadata": {"name": name}}]) for pod, name in CLAIMS.items()
+]
 OF_ONE = STATEFUL_SET | {"spec": {"replicas": 1}}
 
 
 @pytest.mark.parametrize("member", [crashed(DAMAGED, ordinal=0), answering(0, leader_id="0")])
 def test_without_a_quorum_the_remedy_is_to_scale_back(member):
-    assert diagnose(Evidence(OF_ONE, [member], NOW)).cure is Cure.RESTORE
-    diagnosis = diagnose(Evidence(OF_ONE, [member], NOW, claims_without_replica=CLAIMS))
+    assert diagnose(Observation(OF_ONE, [member], NOW)).cure is Cure.RESTORE
+    diagnosis = diagnose(Observation(OF_ONE, [member], NOW, former=FORMER))
     assert diagnosis.cure is Cure.REPAIR
     assert diagnosis.way_out.commands == ["kubectl -n tenant scale statefulset etcd --replicas=3"]
 
@@ -33,4 +35,6 @@ def test_without_a_quorum_the_remedy_is_to_scale_back(member):
 )
 def test_a_claim_counts_unless_the_flags_show_that_its_member_is_gone(initial_cluster, pods):
     container = {"name": "etcd", "args": [f"--initial-cluster={initial_cluster}"] if initial_cluster else []}
-    assert list(of_members(CLAIMS, container)) == pods
+    assert (
+        list(Observation(OF_ONE, [], NOW, container=container, former=FORMER).claims_without_replica) == pods
+    )

@@ -2,7 +2,6 @@
 
 import pytest
 
-from replace_etcd.diagnosis.evidence import CertificateFile, Evidence, Logs, MajorityView, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import CommandOutcome
@@ -10,6 +9,7 @@ from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.models.etcd_diagnosis import Cure, Problem
 from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.observation.value import CertificateFile, Logs, MajorityView, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import Certificate
 from tests.unit.diagnosis.examples import (
     DAMAGED,
@@ -30,7 +30,7 @@ def diagnosed(members, **fields):
     access = EtcdctlAccess(endpoint="http://127.0.0.1:2379")
     stateful_set = {**STATEFUL_SET, "spec": {"replicas": 3, "template": {"spec": {}}}}
     return diagnose(
-        Evidence(stateful_set, members, NOW, container={"name": "etcd"}, etcdctl=access, **fields)
+        Observation(stateful_set, members, NOW, container={"name": "etcd"}, etcdctl=access, **fields)
     )
 
 

@@ -12,7 +12,7 @@ from replace_etcd.etcd import client_pod, removal
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.client_pod import client_pod_name
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.credentials.root_identity import (
@@ -22,7 +22,7 @@ from replace_etcd.preflight.credentials.root_identity import (
     plan_client_pod,
 )
 from replace_etcd.preflight.members.survivors import may_administer
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets

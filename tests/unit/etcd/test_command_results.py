@@ -5,6 +5,7 @@ import json
 import pytest
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.remedies import FIX_ACCESS, way_to_ask
 from replace_etcd.errors import (
     CommandFailed,
     ConnectionLost,
@@ -15,7 +16,6 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, error_message, kind_of
-from replace_etcd.preflight.credentials.etcd_access import DEFAULT_REMEDY, way_out
 
 FAILED, NOT_REACHABLE, UNKNOWN = OutcomeKind.FAILED, OutcomeKind.NOT_REACHABLE, OutcomeKind.UNKNOWN
 TIMED_OUT = "Failed to get the status of endpoint https://127.0.0.1:2379 (context deadline exceeded)"
@@ -62,7 +62,7 @@ NAMES = "x509: certificate is valid for kube-etcd-0, not 127.0.0.1"
             "open /c/etcd.crt",
             "CERTIFICATE_FILE",
         ),
-        (SHADOWED, FAILED, "command-line flag: ETCDCTL_CERT", DEFAULT_REMEDY),
+        (SHADOWED, FAILED, "command-line flag: ETCDCTL_CERT", FIX_ACCESS),
     ],
 )
 def test_client_error_is_distinguished_from_an_unresponsive_member(output, kind, message, remedy):
@@ -71,7 +71,7 @@ def test_client_error_is_distinguished_from_an_unresponsive_member(output, kind,
     assert kind_of(caught.value) is kind
     assert message in str(caught.value)
     assert "stacktrace" not in str(caught.value)
-    assert remedy in way_out([str(caught.value)])
+    assert remedy in way_to_ask([str(caught.value)])
 
 
 RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pods/exec" in API group ""'
@@ -90,14 +90,14 @@ RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pod
         (Forbidden(403, "Forbidden", RIGHT), FAILED, "deploy/kubernetes/rbac.yaml"),
         (ConnectionLost('(exec was refused with 500: container not found ("etcd"))'), NOT_REACHABLE, ""),
         (ConnectionLost("Hostname mismatch, certificate is not valid for 'x'"), UNKNOWN, "tls-server-name"),
-        (Unreachable("GET /api: no answer"), UNKNOWN, DEFAULT_REMEDY),
+        (Unreachable("GET /api: no answer"), UNKNOWN, FIX_ACCESS),
     ],
 )
 def test_exec_errors_are_classified_and_have_a_remedy(
     error: ReplacementError, kind: OutcomeKind, remedy: str
 ) -> None:
     assert kind_of(error) is kind
-    assert remedy in way_out([str(error)])
+    assert remedy in way_to_ask([str(error)])
 
 
 def test_plain_error_message_is_kept():

@@ -5,6 +5,7 @@ The error texts are those of real etcd. `tests/e2e/test_etcd_releases.py` has th
 
 import pytest
 
+from activities.doctor import check_health
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotStarted, Recovered
 from replace_etcd.etcd.client import EtcdClient
@@ -13,12 +14,11 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.survey import Replacement
 from replace_etcd.preflight import etcd as preflight_etcd
-from replace_etcd.preflight.state import Findings
 from replace_etcd.survey.many_etcds import EtcdSurvey
-from replace_etcd.survey.one_etcd import check_health
-from tests.support.etcd_checks import NAMESPACE, check, deploy, refusals
+from tests.support.etcd_checks import NAMESPACE, NO_WAITS, check, deploy, refusals
 from tests.support.ready_pods import OF_ROOT
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import NAMES, SILENT
@@ -65,8 +65,7 @@ class EtcdForRoot(StartingPods):
 
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch):
-    for name in ("ELECTION_SECONDS", "START_SECONDS", "DEFRAGMENTATION_SECONDS", "ASK_AGAIN_SECONDS"):
-        monkeypatch.setattr(preflight_etcd, name, 0.0)
+    monkeypatch.setattr(preflight_etcd, "LIMITS", NO_WAITS)
 
 
 def assert_no_false_alarm(text):

@@ -11,13 +11,15 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import CommandResult, Kind, Object
+from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.credentials.etcd_access import try_other_accesses, way_out
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.observation.access import try_other_accesses
+from replace_etcd.preflight.state import PreflightState
 from tests.support.addresses import refused_address
 from tests.support.faults.ports import reserve
 from tests.support.script import TARGET
@@ -119,7 +121,9 @@ async def searched(
     survivors = Survivors(state.tools)
     first = await read_statuses(survivors, state, SURVIVORS, seconds=SECONDS)
     assert first.statuses == {}
-    return state, await try_other_accesses(state, survivors, first, SECONDS)
+    asked = await try_other_accesses(state.tools, state.objects.with_answers(first), SECONDS)
+    state.etcdctl = asked.etcdctl
+    return state, asked.health
 
 
 @pytest.mark.parametrize("source", ["env", "secretKeyRef", "envFrom", "image"])
@@ -136,7 +140,7 @@ async def test_a_variable_that_names_other_members_is_not_used(members: Members,
     _, health = await searched(members, {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_COMMAND_TIMEOUT": "1s"})
     assert health.statuses == {}
     assert "not only the member of db-0" in health.why_silent
-    assert "must not be restarted" in way_out([health.why_silent])
+    assert "must not be restarted" in way_to_ask([health.why_silent])
 
 
 async def test_one_member_cannot_answer_for_another_pod(members: Members) -> None:
@@ -159,7 +163,7 @@ async def test_a_variable_that_changes_the_answers_is_not_used(members: Members,
     name, _, value = f"ETCDCTL_{variable}".partition("=")
     _, health = await searched(members, OWN | {name: value})
     assert health.statuses == {}
-    assert "must not be restarted" in way_out([health.why_silent])
+    assert "must not be restarted" in way_to_ask([health.why_silent])
 
 
 async def test_a_survivor_still_probes_other_members(members: Members) -> None:

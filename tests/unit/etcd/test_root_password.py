@@ -9,12 +9,13 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.credentials.etcd_access import way_out
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.support.stateful_sets import stateful_set
@@ -84,7 +85,7 @@ def test_the_containers_own_password_is_used(etcd: Path) -> None:
         answer = run(etcd, *etcdctl(USER_LIST, access, endpoint=ENDPOINT, seconds=30), **variables)
         said = answer.stdout.strip() or error_message(answer.stderr)
         assert expected in said, (variables, said)
-    assert "etcdctl user passwd" in way_out([said]), "a wrong password is reported with its remedy"
+    assert "etcdctl user passwd" in way_to_ask([said]), "a wrong password is reported with its remedy"
 
 
 def test_new_member_joins_as_a_voter_if_etcdctl_logs_in() -> None:

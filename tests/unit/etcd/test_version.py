@@ -2,9 +2,9 @@
 
 import pytest
 
+from activities.doctor import check_health
 from replace_etcd.etcd.etcdctl import NEWEST_TESTED, version_tuple
-from replace_etcd.preflight.state import Findings
-from replace_etcd.survey.one_etcd import check_health
+from replace_etcd.models.plan import Findings
 from tests.support.etcd_checks import check, deploy, refusals
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.etcd.capture_etcd import OUTPUTS

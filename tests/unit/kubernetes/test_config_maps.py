@@ -13,9 +13,10 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
 )
 from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand, option
 from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.members.resume import is_half_done, original_flag
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from tests.support.scripted_etcd import ScriptedEtcd
 
 STATE, COPY = "ETCD_INITIAL_CLUSTER_STATE", "the-copy"

@@ -6,9 +6,10 @@ from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.pod_fields import pod_fields, resource_choices
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod, why_not_ready
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.plan import plan_of
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd

@@ -5,10 +5,10 @@ from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, Resume, Verdict
+from replace_etcd.models.plan import Findings, Member, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from tests.support import stateful_sets
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
 

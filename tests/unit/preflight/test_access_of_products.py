@@ -3,12 +3,12 @@
 import pytest
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.etcd.etcdctl import etcdctl, reachable_urls
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.preflight.credentials.access_search import other_accesses
-from replace_etcd.preflight.credentials.etcd_access import way_out
+from replace_etcd.observation.access import other_accesses
 from replace_etcd.settings import Settings
 
 POD_NAME = {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
@@ -121,7 +121,7 @@ def test_without_env_a_flag_is_omitted_if_a_variable_has_the_same_value() -> Non
 
 def test_without_env_a_variable_for_the_output_format_must_be_unset() -> None:
     assert bare(**SAME, ETCDCTL_WRITE_OUT="table").clear == ["ETCDCTL_WRITE_OUT"]
-    assert "must not be restarted" in way_out(['exec: "env": executable file not found in $PATH'])
+    assert "must not be restarted" in way_to_ask(['exec: "env": executable file not found in $PATH'])
 
 
 def test_without_env_a_shell_unsets_conflicting_variables() -> None:

@@ -9,9 +9,9 @@ import pytest
 
 from replace_etcd.cluster import PDB, Kind, Object
 from replace_etcd.errors import Forbidden, NotYet
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.budget import check_budget, must_keep_quorum
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets

@@ -9,12 +9,12 @@ import pytest
 
 from replace_etcd.cluster import STATEFUL_SET, Kind, Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.preflight.objects import check_objects
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
-from replace_etcd.preflight.stateful_set.lookup import find_stateful_set
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets
 from tests.support.records import record
@@ -36,7 +36,8 @@ def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
         return [one for one in there if namespace in (None, one["metadata"]["namespace"])]
 
     return SimpleNamespace(
-        cluster=SimpleNamespace(get=get, find=find), settings=Settings.model_validate(settings)
+        cluster=SimpleNamespace(get=get, find=find, now=lambda: None),
+        settings=Settings.model_validate(settings),
     )
 
 

@@ -3,11 +3,11 @@
 import pytest
 
 from replace_etcd.cluster import POD, Eviction, Object
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import PdbMode, ReplacementRequest
 from replace_etcd.preflight.pods import drain
 from replace_etcd.preflight.pods.drain import check_drain, check_eviction
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from tests.support import stateful_sets
 from tests.support.scripted_etcd import ScriptedEtcd
 

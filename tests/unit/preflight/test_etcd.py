@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -12,25 +13,27 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import preflight
 from replace_etcd.cluster import CommandResult, Object
-from replace_etcd.diagnosis import collect
 from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Resume, Verdict
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Findings, Member, Resume, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import Survivor
+from replace_etcd.observation import observe
 from replace_etcd.preflight import etcd as preflight_etcd
-from replace_etcd.preflight.etcd import check_etcd, check_silence, check_survivors
-from replace_etcd.preflight.members.survivors import check_alarms
-from replace_etcd.preflight.state import Findings, PreflightState, is_transient
+from replace_etcd.preflight.etcd import check_etcd
+from replace_etcd.preflight.members.cause import check_silence
+from replace_etcd.preflight.members.survivors import check_alarms, check_survivors
+from replace_etcd.preflight.state import PreflightState, is_transient
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
 from tests.support import scripted_etcd
+from tests.support.etcd_checks import NO_WAITS
 from tests.support.records import record
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, certificate
 
@@ -46,10 +49,9 @@ CONTAINER = {
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Set all waits to zero, because the scripted cluster does not change by itself."""
-    for name in ("ELECTION_SECONDS", "START_SECONDS", "DEFRAGMENTATION_SECONDS", "ASK_AGAIN_SECONDS"):
-        monkeypatch.setattr(preflight_etcd, name, 0.0)
+    monkeypatch.setattr(preflight_etcd, "LIMITS", NO_WAITS)
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
-    monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
+    monkeypatch.setattr(observe, "CONFIRM_SECONDS", 0.0)
 
 
 async def run_checks(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:
@@ -483,7 +485,7 @@ async def test_defragmenting_member_is_not_mistaken_for_a_failed_member(number: 
 
 
 async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(preflight_etcd, "DEFRAGMENTATION_SECONDS", 60.0)
+    monkeypatch.setattr(preflight_etcd, "LIMITS", replace(NO_WAITS, defragmentation=60.0))
     etcd = ScriptedEtcd()
     etcd.members[0].held = 3
     assert refused(await run_checks(etcd)) == {}
@@ -492,7 +494,7 @@ async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.Mon
 async def test_dropped_answers_are_not_a_lost_quorum_while_the_leader_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(preflight_etcd, "START_SECONDS", 60.0)
+    monkeypatch.setattr(preflight_etcd, "LIMITS", replace(NO_WAITS, start=60.0))
     etcd = ScriptedEtcd()
     etcd.members[2].lost = 3  # its status twice, and the list
     assert refused(await run_checks(etcd)) == {}
@@ -554,7 +556,7 @@ async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_remo
     monkeypatch.setattr(scripted_etcd, "NAMES", (*NAMES, "kube-etcd-3"))
     etcd = ScriptedEtcd()
     for member in etcd.members:
-        member.listed = [10, 11, 12, 13]
+        member.answers, member.listed = True, [10, 11, 12, 13]
     checks = await run_checks(etcd)
     assert list(refused(checks)) == ["every member has a pod"]
     assert "member d (kube-etcd-3" in checks["every member has a pod"].evidence

@@ -9,12 +9,12 @@ from typing import Any, cast
 import pytest
 
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Kind, Object
+from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.state import Findings, PreflightState
-from replace_etcd.preflight.stateful_set.etcd_start import check_etcd_start
+from replace_etcd.preflight.state import PreflightState
 from tests.support.scripted_etcd import ScriptedEtcd
 
 STATE = "--initial-cluster-state=new"
@@ -55,7 +55,7 @@ async def look(
     state.config_maps = await read_config_maps(
         tools.cluster, "user-cluster-1", [template], "kube-etcd", first_pod="kube-etcd-0"
     )
-    await check_etcd_start(state)
+    check_etcd_start(state.findings, state.objects, state.joining)
     return {check.name: check for check in state.findings.checks}
 
 

@@ -6,6 +6,7 @@ import copy
 import pytest
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.etcd_start import membership_scripts
 from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd.member_id_file import fill_command
 from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
@@ -15,10 +16,9 @@ from replace_etcd.kubernetes.shapes.pod_template import find_flag, template_dige
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member, Verdict
 from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
-from replace_etcd.preflight.credentials.certificates import NO_PROGRAM
+from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.preflight.members.resume import original_flag, resume_with_silent_member
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
-from replace_etcd.preflight.stateful_set.etcd_start import membership_scripts
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.record.template_guard import _restoring_patch

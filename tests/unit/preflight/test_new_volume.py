@@ -10,9 +10,9 @@ from replace_etcd.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Resume, Verdict
+from replace_etcd.models.plan import Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.new_volume import check_new_volume, claim_being_left
 from tests.support.records import NOW, record
 from tests.support.script import TARGET

@@ -6,11 +6,11 @@ import pytest
 
 from replace_etcd.cluster import LEASE, NODE, STORAGE_CLASS, VOLUME, Object
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.node import find_node
 from replace_etcd.preflight.pods.placement import check_readiness, look_elsewhere
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd

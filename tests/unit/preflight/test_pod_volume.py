@@ -11,9 +11,9 @@ from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Resume, Verdict
+from replace_etcd.models.plan import Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.pod_volume import (
     check_failed_node,
     check_pod_adds_itself,

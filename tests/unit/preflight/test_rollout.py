@@ -9,10 +9,10 @@ from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Resume, Verdict
+from replace_etcd.models.plan import Check, Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.field_managers import check_managers
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from tests.support.records import record

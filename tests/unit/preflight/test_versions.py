@@ -5,7 +5,8 @@ from typing import Any, cast
 
 import pytest
 
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.models.plan import Findings
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.versions import check_versions
 from replace_etcd.settings import Settings
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryRequest
-from replace_etcd.preflight.state import Findings
 from replace_etcd.recovery import choice, identity
 from replace_etcd.recovery.findings import check_need, differs_from
 from tests.unit.recovery.targets import copy, damaged, target

@@ -50,7 +50,7 @@ def test_a_run_of_passing_tests_fails_for_what_did_not_run(tmp_path):
     assert "test_runs_it ran no command" not in run.stdout
     assert "no test has executed renew_lost_volumes\n" in run.stdout
     assert "no test has executed uncordon_node in a rollback\n" in run.stdout
-    assert "no test carries out survey.next_step." in run.stdout
+    assert "no test carries out survey.direct." in run.stdout
 
 
 def test_only_completed_steps_count():

@@ -21,12 +21,13 @@ from replace_etcd.models.diagnosed import State
 from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
 from replace_etcd.preflight.objects import check_admin_cluster, check_objects
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.template import describe
 from replace_etcd.survey import direct
 from tests.support import stateful_sets as sets
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
@@ -247,7 +248,7 @@ async def test_all_commands_name_the_recovery_that_holds_an_etcd(replicas, phase
     for survey in found.surveys:
         assert (words in survey.why, survey.why.endswith(command), len(survey.members)) == (True, True, 3)
     for namespace in (None, "tenant"):
-        (etcd,) = (await direct._survey(cluster.tools(), namespace)).result.etcds
+        (etcd,) = (await direct._survey(cluster.tools(), namespace, describe)).result.etcds
         assert (etcd.state, words in etcd.summary, etcd.next.commands) == (State.UNHEALTHY, True, [command])
         assert "do not scale kube-etcd yourself" in etcd.next.sentence
 
@@ -267,7 +268,7 @@ async def test_the_record_alone_shows_a_recovery_of_this_etcd_that_has_stopped_s
     found = await answers_of(cluster)
     for said in (*(each.why for each in found.surveys), evidence(found.plan, Verdict.REFUSE)):
         assert ("a recovery holds" in said) is is_named
-    (etcd,) = (await direct._survey(cluster.tools(), None)).result.etcds
+    (etcd,) = (await direct._survey(cluster.tools(), None, describe)).result.etcds
     assert ("the clients are stopped" in etcd.summary) is is_named
 
 

@@ -6,17 +6,21 @@ from typing import Any
 
 import pytest
 
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.pods.member_pods import _read_pod
+from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyRequest
 from replace_etcd.survey.conclusions import (
+    as_diagnosed,
     can_be_asked,
     forecast_replacement,
     matches_filters,
     member_of,
     truncate_to_payload,
+    unfinished_rollout,
     urgency_key,
-    with_other_revision,
 )
+from tests.unit.diagnosis.test_next_action import observation
 
 READY, FAILED, UNKNOWN = Health.READY, Health.FAILED, Health.UNKNOWN
 RUNNING = {"running": {}}
@@ -34,9 +38,9 @@ def etcd(namespace: str, *health: Health, **more: Any) -> SurveyedEtcd:
     members = [
         SurveyedMember(pod=f"kube-etcd-{n}", health=each, node=f"node-{n}") for n, each in enumerate(health)
     ]
-    replacement, why = forecast_replacement(members, "", [])
+    replacement = Replacement.POSSIBLE if FAILED in health else Replacement.NOT_NEEDED
     return SurveyedEtcd(
-        namespace=namespace, name="kube-etcd", members=members, replacement=replacement, why=why, **more
+        namespace=namespace, name="kube-etcd", members=members, replacement=replacement, **more
     )
 
 
@@ -71,39 +75,34 @@ def test_reason_is_given_for_an_unscheduled_or_missing_pod() -> None:
 
 
 @pytest.mark.parametrize(
-    ("health", "why_not", "restarting", "answer", "words"),
+    ("fates", "why_not", "rollout", "answer", "words"),
     [
-        ([READY, READY, READY], "not supported", [], Replacement.NOT_NEEDED, ""),
-        ([READY, Health.ANSWERS, READY], "", [], Replacement.NOT_NEEDED, ""),
-        ([READY, FAILED, READY], "", [], Replacement.POSSIBLE, ""),
-        ([READY, FAILED, READY], "not supported", [], Replacement.REFUSED, "not supported"),
+        ("healthy healthy healthy", "not supported", "", Replacement.NOT_NEEDED, ""),
+        ("healthy damaged healthy", "", "", Replacement.POSSIBLE, ""),
+        ("healthy damaged healthy", "not supported", "", Replacement.REFUSED, "not supported"),
+        ("healthy damaged healthy", "", "a rollout", Replacement.UNCLEAR, "a rollout"),
+        ("healthy starting healthy", "", "", Replacement.UNCLEAR, "wait until"),
+        ("damaged damaged healthy", "", "", Replacement.RESTORE, "3 of 3 members have failed"),
         (
-            [READY, FAILED, READY],
+            "damaged damaged healthy healthy healthy",
             "",
-            ["kube-etcd-0"],
-            Replacement.UNCLEAR,
-            "changed since kube-etcd-0 started",
-        ),
-        ([READY, UNKNOWN, READY], "", [], Replacement.UNCLEAR, "health of 1 of 3 members is not known"),
-        ([FAILED, FAILED, READY], "", [], Replacement.RESTORE, "2 of 3 members have failed"),
-        (
-            [FAILED, FAILED, READY, READY, READY],
             "",
-            [],
             Replacement.REFUSED,
-            "recover all but one of them first",
+            "remove etcd-0, etcd-1 first",
         ),
-        ([], "it has 0 members", [], Replacement.NOT_NEEDED, "scaled to 0"),
-        ([FAILED], "it has 1 member", [], Replacement.RESTORE, "1 are needed for a quorum"),
+        ("", "it has 0 members", "", Replacement.NOT_NEEDED, "scaled to 0"),
+        ("damaged", "it has 1 member", "", Replacement.RESTORE, "replace-etcd recover"),
     ],
 )
-def test_replacement_forecast_follows_from_the_members_health(
-    health: list[Health], why_not: str, restarting: list[str], answer: Replacement, words: str
-) -> None:
-    members = [SurveyedMember(pod="p", health=each) for each in health]
-    said, why = forecast_replacement(members, why_not, restarting)
-    assert said is answer
-    assert words in why
+def test_replacement_forecast_follows_the_next_action(fates, why_not, rollout, answer, words) -> None:
+    observed = observation(fates.split())
+    diagnosis = assess(observed, obstacle=why_not or rollout)
+    members = [
+        as_diagnosed(SurveyedMember(pod=each.name, health=READY), each, diagnosis)
+        for each in observed.members
+    ]
+    said, why = forecast_replacement(members, HostedEtcd.model_construct(why_not=why_not), rollout, diagnosis)
+    assert (said, words in why) == (answer, True), why
 
 
 def test_rollout_is_detected_from_ready_pods_with_another_revision() -> None:
@@ -111,9 +110,9 @@ def test_rollout_is_detected_from_ready_pods_with_another_revision() -> None:
     old = _read_pod(pod("True", labels={"controller-revision-hash": "old"}), "etcd")
     new = _read_pod(pod("True", labels={"controller-revision-hash": "new"}), "etcd")
     pods = {"kube-etcd-0": old, "kube-etcd-1": new}
-    assert with_other_revision(made, pods) == ["kube-etcd-0"]
+    assert unfinished_rollout(made, pods).endswith("since kube-etcd-0 started")
     made["spec"]["updateStrategy"]["rollingUpdate"] = {"partition": 1}
-    assert with_other_revision(made, pods) == []
+    assert unfinished_rollout(made, pods) == ""
 
 
 def test_failed_and_node_filters_select_clusters() -> None:

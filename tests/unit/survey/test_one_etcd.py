@@ -6,11 +6,10 @@ from collections import Counter
 
 import pytest
 
+from activities.doctor import check_health
 from replace_etcd.cluster import POD, Object
-from replace_etcd.diagnosis import collect
-from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.preflight.state import Findings
-from replace_etcd.survey.one_etcd import check_health
+from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.observation import observe
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 from tests.support.stateful_sets import KUBECEPTION
 
@@ -41,7 +40,7 @@ async def test_alarms_and_hashes_are_read_although_every_member_answers() -> Non
     check = await checked(etcd)
     assert (check.verdict, check.evidence) == (Verdict.OK, "All three members are healthy.")
     questions = Counter(asked.partition(" ")[2] for asked in etcd.asked)
-    assert questions == {"endpoint status": 3, "endpoint hashkv": 3, "alarm list": 1, "member list": 1}
+    assert questions == {"endpoint status": 3, "endpoint hashkv": 3, "alarm list": 1, "member list": 3}
 
 
 @pytest.mark.parametrize(
@@ -53,7 +52,7 @@ async def test_alarms_and_hashes_are_read_although_every_member_answers() -> Non
     ],
 )
 async def test_a_member_that_is_not_healthy_is_named(state, words, monkeypatch) -> None:
-    monkeypatch.setattr(collect, "CONFIRM_SECONDS", 0.0)
+    monkeypatch.setattr(observe, "CONFIRM_SECONDS", 0.0)
     etcd = ScriptedEtcd()
     vars(etcd.members[1]).update(state)
     check = await checked(etcd)

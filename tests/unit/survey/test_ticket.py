@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from replace_etcd.diagnosis.evidence import Evidence, Logs, MemberEvidence
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.observation.value import Logs, MemberEvidence, Observation
 from replace_etcd.survey.ticket import evidence_for_ticket
 
 CONTAINER = {
@@ -51,7 +51,7 @@ def test_no_secret_is_reported(log, kept):
         logs=Logs(log),
     )
     stateful_set = {"metadata": METADATA, "spec": {"replicas": 1, "template": {"spec": spec}}}
-    evidence = Evidence(stateful_set, [member], None, container=CONTAINER)
+    evidence = Observation(stateful_set, [member], None, container=CONTAINER)
     found = diagnose(evidence)
     diagnosed = {"summary": found.summary, "diagnosis": found.model_dump(mode="json")}
     text = json.dumps(evidence_for_ticket(diagnosed, evidence))

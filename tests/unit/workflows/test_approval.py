@@ -4,10 +4,10 @@ import pytest
 
 from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member
+from replace_etcd.models.plan import Findings, Member
 from replace_etcd.models.request import Approval, NodeDown, ReplacementRequest
 from replace_etcd.preflight.members.resume import resume_with_silent_member
-from replace_etcd.preflight.state import Findings, PreflightState
+from replace_etcd.preflight.state import PreflightState
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd

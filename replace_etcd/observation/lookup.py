@@ -1,4 +1,4 @@
-"""Preflight: finds the StatefulSet that runs the user cluster's etcd.
+"""Finds the StatefulSet that runs the user cluster's etcd.
 
 In order of preference: the StatefulSet that the request names, directly or through a replica; the StatefulSet in the
 settings; the only StatefulSet in the namespace that runs etcd.

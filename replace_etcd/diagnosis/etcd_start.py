@@ -1,4 +1,4 @@
-"""Preflight: finds settings in the pod template that keep a new member from starting, or that change the membership.
+"""Finds settings in the pod template that keep a new member from starting, or that change the membership.
 
 These problems are invisible while the members run, because etcd reads most options only when it starts with an empty
 data directory. Without this check they would appear only after the old member is removed.
@@ -16,9 +16,10 @@ from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
 from replace_etcd.kubernetes.shapes.variables import Variable, in_template, variables_of
+from replace_etcd.models.plan import Findings
 from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.state import PreflightState, run_check
+from replace_etcd.observation.value import Observation
 
 _OPTION = re.compile(r"(?<!\S)[\"']?--?([a-z][a-z0-9-]+)")
 _FORCE = re.compile(r"\s*(?<!\S)([\"']?)--?force-new-cluster(?![\w-])(?:=(\S+))?\1")
@@ -28,47 +29,43 @@ _TRUE = ("1", "t", "true")
 MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\s+restore\b")
 
 
-async def check_etcd_start(state: PreflightState) -> None:
-    """Check etcd's options, and the scripts and hooks that run when a pod starts or stops."""
-    await run_check(state, _options, _force_new_cluster, _other_membership_changes)
+def check_etcd_start(findings: Findings, observed: Observation, joining: Joining, allowed: str = "") -> None:
+    """Check etcd's options, and the scripts that run when a pod starts or stops, except those of the `allowed` kind."""
+    _options(findings, observed)
+    _force_new_cluster(findings, observed)
+    _other_membership_changes(findings, observed, joining, allowed)
 
 
-async def check_start_of_learners(state: PreflightState) -> None:
-    """Like `check_etcd_start`, but allow preStop hooks: a recovery stops only pods that have no member."""
-    await run_check(state, _options, _force_new_cluster)
-    await _other_membership_changes(state, allowed="the preStop hook")
-
-
-def _container(state: PreflightState) -> tuple[Object, str]:
-    spec = state.stateful_set["spec"]["template"]["spec"]
-    index = container_index(spec, state.container)
+def _container(observed: Observation) -> tuple[Object, str]:
+    spec = observed.stateful_set["spec"]["template"]["spec"]
+    index = container_index(spec, observed.container["name"])
     return spec["containers"][index], f"/spec/template/spec/containers/{index}"
 
 
-async def _options(state: PreflightState) -> None:
+def _options(findings: Findings, observed: Observation) -> None:
     """Refuse an option that is set both as a flag and as an environment variable: etcd exits at once in that case."""
-    name, (container, _) = "etcd options", _container(state)
-    if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in state.etcd_container["env"]):
-        state.findings.ok(name, "etcd takes its options from its config file alone")
+    name, (container, _) = "etcd options", _container(observed)
+    if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in observed.container["env"]):
+        findings.ok(name, "etcd takes its options from its config file alone")
         return
-    variables = variables_of(container, state.config_maps)
-    twice = _set_twice(container, list(variables.found)) - _accepted(state)
+    variables = variables_of(container, observed.config_maps)
+    twice = _set_twice(container, list(variables.found)) - _accepted(observed)
     if twice:
         places = [
             f"{_flag(each)} in its command line and {each} {_where(variables.found[each])}" for each in twice
         ]
-        evidence = f"container {state.container} has {'; '.join(places)}; etcd does not start with both"
-        state.findings.refuse(
-            name, evidence, _set_once(state, {each: variables.found[each] for each in twice})
+        evidence = (
+            f"container {observed.container['name']} has {'; '.join(places)}; etcd does not start with both"
         )
+        findings.refuse(name, evidence, _set_once(observed, {each: variables.found[each] for each in twice}))
     elif variables.unread:
         sources = ", ".join(variables.unread)
         evidence = (
             f"the variables of {sources} were not read; etcd does not start if one of them is also a flag"
         )
-        state.findings.warn(name, evidence, _list_variables(state, variables.unread))
+        findings.warn(name, evidence, _list_variables(observed, variables.unread))
     else:
-        state.findings.ok(name, "each option is set only once, as a flag or as a variable")
+        findings.ok(name, "each option is set only once, as a flag or as a variable")
 
 
 def _set_twice(container: Object, variables: list[str]) -> set[str]:
@@ -77,12 +74,12 @@ def _set_twice(container: Object, variables: list[str]) -> set[str]:
     return flags.intersection(variables)
 
 
-def _accepted(state: PreflightState) -> set[str]:
+def _accepted(observed: Observation) -> set[str]:
     """Return the options that a running pod also sets twice, which shows that its script unsets the variable."""
     accepted: set[str] = set()
-    for pod in state.pods.values():
-        if container_runs(pod, state.container):
-            container = pod["spec"]["containers"][container_index(pod["spec"], state.container)]
+    for pod in observed.pods.values():
+        if container_runs(pod, observed.container["name"]):
+            container = pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]
             accepted |= _set_twice(container, list(in_template(container)))
     return accepted
 
@@ -99,23 +96,26 @@ def _where(variable: Variable) -> str:
     return f"in ConfigMap {variable.config_map}" if variable.config_map else "in its env"
 
 
-def _list_variables(state: PreflightState, sources: list[str]) -> WayOut:
+def _list_variables(observed: Observation, sources: list[str]) -> WayOut:
     return WayOut(
         sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them",
         commands=[
-            kubectl_commands.kubectl(state.namespace, "describe", *each.lower().split()) for each in sources
+            kubectl_commands.kubectl(observed.namespace, "describe", *each.lower().split())
+            for each in sources
         ],
     )
 
 
-def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
+def _set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
     """Return the remedy that removes the duplicate variables, or the flags if a running member needs the variables.
 
     Entries of `env` are removed from last to first, because each removal shifts the later indexes.
     """
-    found, (_, base) = state.stateful_set, _container(state)
-    if needed := [name for name, each in variables.items() if each.config_map and _is_relied_on(state, name)]:
-        return _remove_flags(state, needed)
+    found, (_, base) = observed.stateful_set, _container(observed)
+    if needed := [
+        name for name, each in variables.items() if each.config_map and _is_relied_on(observed, name)
+    ]:
+        return _remove_flags(observed, needed)
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
     operations = [
         kubectl_commands.removal(f"{base}/env/{position}", "/name", name)
@@ -132,58 +132,62 @@ def _set_once(state: PreflightState, variables: dict[str, Variable]) -> WayOut:
     )
 
 
-def _is_relied_on(state: PreflightState, variable: str) -> bool:
+def _is_relied_on(observed: Observation, variable: str) -> bool:
     """Whether a running pod gets the option only from a ConfigMap, which it reads again if its container restarts."""
-    running = [pod["spec"] for pod in state.pods.values() if container_runs(pod, state.container)]
-    containers = [spec["containers"][container_index(spec, state.container)] for spec in running]
+    running = [
+        pod["spec"] for pod in observed.pods.values() if container_runs(pod, observed.container["name"])
+    ]
+    containers = [spec["containers"][container_index(spec, observed.container["name"])] for spec in running]
     return any(
-        variable in variables_of(each, state.config_maps).found and not _set_twice(each, [variable])
+        variable in variables_of(each, observed.config_maps).found and not _set_twice(each, [variable])
         for each in containers
     )
 
 
-def _remove_flags(state: PreflightState, variables: list[str]) -> WayOut:
+def _remove_flags(observed: Observation, variables: list[str]) -> WayOut:
     return WayOut(
         sentence=f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
-        commands=kubectl_commands.edit_by_hand(state.stateful_set),
-        afterwards=kubectl_commands.afterwards(state.stateful_set),
+        commands=kubectl_commands.edit_by_hand(observed.stateful_set),
+        afterwards=kubectl_commands.afterwards(observed.stateful_set),
     )
 
 
-async def _force_new_cluster(state: PreflightState) -> None:
+def _force_new_cluster(findings: Findings, observed: Observation) -> None:
     """Refuse `--force-new-cluster`: a member that restarts with it drops all others from its member list."""
-    name, (container, base) = "--force-new-cluster", _container(state)
+    name, (container, base) = "--force-new-cluster", _container(observed)
     danger = "a member that restarts with it becomes a cluster of its own"
-    if origin := _forced_by_config_map(state.etcd_container):
-        state.findings.refuse(name, f"{origin} has it; {danger}", _unforce_config_map(state, origin))
+    if origin := _forced_by_config_map(observed.container):
+        findings.refuse(name, f"{origin} has it; {danger}", _unforce_config_map(observed, origin))
         return
     found = list(_forced(container))
-    pods = [pod for pod, each in state.pods.items() if _pod_is_forced(state, each)]
+    pods = [pod for pod, each in observed.pods.items() if _pod_is_forced(observed, each)]
     if found:
-        evidence = f"container {state.container} has it in {', '.join(place for place, _ in found)}; {danger}"
+        evidence = (
+            f"container {container['name']} has it in {', '.join(place for place, _ in found)}; {danger}"
+        )
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
         way_out: WayOut | str = WayOut(
             sentence="remove it",
-            commands=[kubectl_commands.edit_template(state.stateful_set, operations)],
-            afterwards=kubectl_commands.afterwards(state.stateful_set),
+            commands=[kubectl_commands.edit_template(observed.stateful_set, operations)],
+            afterwards=kubectl_commands.afterwards(observed.stateful_set),
         )
-        state.findings.refuse(name, evidence, way_out)
+        findings.refuse(name, evidence, way_out)
     elif pods:
         way_out = "once every member is healthy, delete these pods one at a time; each comes back without it"
-        if kubectl_commands.is_without_claims(state.stateful_set):
+        if kubectl_commands.is_without_claims(observed.stateful_set):
             way_out = f"only a new pod is without it, but {kubectl_commands.LOSES_DATA}"
-        state.findings.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
+        findings.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
     else:
-        state.findings.ok(name, "not set")
+        findings.ok(name, "not set")
 
 
-def _unforce_config_map(state: PreflightState, origin: Origin) -> WayOut:
+def _unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
     """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     return WayOut(
         sentence="set it to false",
-        commands=kubectl_commands.edit_config_map(state.stateful_set, origin.config_map, change),
-        afterwards=kubectl_commands.afterwards(state.stateful_set),
+        commands=kubectl_commands.edit_config_map(observed.stateful_set, origin.config_map, change),
+        afterwards=kubectl_commands.afterwards(observed.stateful_set),
     )
 
 
@@ -192,8 +196,8 @@ def _forced_by_config_map(container: Object) -> Origin | None:
     return forced.get(ORIGIN) if str(forced.get("value")).lower() in _TRUE else None
 
 
-def _pod_is_forced(state: PreflightState, pod: Object) -> bool:
-    return any(_forced(pod["spec"]["containers"][container_index(pod["spec"], state.container)]))
+def _pod_is_forced(observed: Observation, pod: Object) -> bool:
+    return any(_forced(pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]))
 
 
 def _forced(container: Object) -> Iterator[tuple[str, str]]:
@@ -220,19 +224,19 @@ def _without(path: str, text: str) -> Patch:
     )
 
 
-async def _other_membership_changes(state: PreflightState, allowed: str | None = None) -> None:
+def _other_membership_changes(
+    findings: Findings, observed: Observation, joining: Joining, allowed: str
+) -> None:
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
-    spec, name = state.stateful_set["spec"]["template"]["spec"], "membership"
+    spec, name = observed.stateful_set["spec"]["template"]["spec"], "membership"
     found = [
-        each
-        for each in membership_scripts(spec, state.joining)
-        if not (allowed and each[0].startswith(allowed))
+        each for each in membership_scripts(spec, joining) if not (allowed and each[0].startswith(allowed))
     ]
     if found:
         said = "; ".join(f"{what} runs `{change}`" for what, _, change in found)
         evidence = f"{said}; nobody else may change the members during the replacement"
         removable = [{"op": "remove", "path": pointer} for _, pointer, _ in reversed(found) if pointer]
-        stateful_set = state.stateful_set
+        stateful_set = observed.stateful_set
         way_out = WayOut(
             sentence="remove the script until the end of the replacement",
             commands=[kubectl_commands.edit_template(stateful_set, removable)]
@@ -240,11 +244,11 @@ async def _other_membership_changes(state: PreflightState, allowed: str | None =
             else kubectl_commands.edit_by_hand(stateful_set),
             afterwards=kubectl_commands.afterwards(stateful_set),
         )
-        state.findings.refuse(name, evidence, way_out)
+        findings.refuse(name, evidence, way_out)
         return
     others = [container["name"] for container in spec.get("initContainers") or []]
-    evidence = state.joining.membership_evidence
-    state.findings.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
+    evidence = joining.membership_evidence
+    findings.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
 
 
 def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, str, str]]:

@@ -1,0 +1,157 @@
+"""Recognises a membership that differs from the pods: members have left, or have no pod. No I/O.
+
+If most members have left, as by a preStop hook that removes them, the rest is no majority of the pods. But it is the
+whole member list: it has a quorum and serves every acknowledged write. To call that a lost quorum would send people to
+a restore, which loses writes.
+"""
+
+from collections.abc import Mapping
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.alarms import in_pod
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
+from replace_etcd.models.plan import Member
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+
+WHICH_DATA = (
+    "restore nothing. If the remaining members were started anew or with --force-new-cluster, first make sure that"
+    " they have the right data"
+)
+ADD_AGAIN = (
+    f"{WHICH_DATA}. Then add the members again as learners, one at a time; `replace-etcd plan` says how"
+)
+
+
+def pods_without_vote(
+    observed: Observation, following: Mapping[str, MemberStatus], listed: list[Member]
+) -> list[str]:
+    """Return the pods without a voter, if every voter that has ever started answers; else none.
+
+    A pod that follows another leader may have the real data, and the member list that was read may be the wrong one.
+    """
+    voting = {pod: status.member_id for pod, status in following.items() if not status.learner}
+    voters = {member.id for member in listed if member.started and not member.learner}
+    others = [status for pod, status in observed.statuses.items() if pod not in following]
+    if not voters or voters != set(voting.values()) or any(status.leader_id != NOBODY for status in others):
+        return []
+    return [member.name for member in observed.members if member.name not in voting]
+
+
+def pods_that_left(observed: Observation, following: Mapping[str, MemberStatus]) -> list[str]:
+    """Return the pods without a voter, if so many have none that a replacement cannot add them."""
+    left, pods = (
+        pods_without_vote(observed, following, observed.majority.members or []),
+        len(observed.members),
+    )
+    return left if pods - len(left) < quorum(pods) else []
+
+
+def recovery_adds_members(stateful_set: Object, container: Object) -> bool:
+    """Whether `recover` can add members: a learner's data must outlive its pod, and nothing else may add that pod."""
+    return bool(stateful_set["spec"].get("volumeClaimTemplates")) and accepts_learners(
+        stateful_set, container
+    )
+
+
+def add_by_recovery(stateful_set: Object) -> WayOut:
+    """Return the remedy for members that have left. The recovery compares the data on their volumes first."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    return WayOut(
+        sentence="restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
+        commands=[f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"],
+    )
+
+
+def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
+    """Return the diagnosis of a cluster that these pods' members have left."""
+    rest = ", ".join(member.name for member in observed.members if member.name not in left)
+    summary = (
+        f"{', '.join(left)} are no voting members of the cluster. Its only voters run in {rest}, have a quorum, and"
+        " accept writes. A replacement needs a majority of the pods, so it does not cure this yet."
+    )
+    failed = [
+        MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding="has no voting member in the cluster")
+        for pod in left
+    ]
+    by_recovery = recovery_adds_members(
+        observed.stateful_set, observed.container or {"name": observed.members[0].container}
+    )
+    return EtcdDiagnosis(
+        cure=Cure.REPAIR,
+        summary=summary,
+        failed=failed,
+        way_out=add_by_recovery(observed.stateful_set) if by_recovery else WayOut(sentence=ADD_AGAIN),
+        problem=Problem.MEMBERS_LEFT,
+    )
+
+
+def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:
+    """Return the evidence of a scale-down below the membership, and its remedy."""
+    namespace, replicas, claims = observed.namespace, len(observed.members), observed.claims_without_replica
+    evidence = f"{namespace}/{observed.name} was scaled down to {replicas}: no pod uses the data in"
+    scale = kubectl(namespace, "scale", "statefulset", observed.name, f"--replicas={replicas + len(claims)}")
+    way_out = WayOut(sentence="scale it back, which restarts no pod", commands=[scale])
+    return f"{evidence} {', '.join(claims.values())}", way_out
+
+
+def after_pods_left(observed: Observation) -> tuple[str, WayOut]:
+    """Return the evidence and the remedy for members without a pod: their pods come back if their claims are left."""
+    members = observed.members_without_pod
+    named = "; ".join(
+        f"{'learner' if each.learner else 'member'} {each.id}"
+        f" ({each.name or 'never started'}, {', '.join(each.peer_urls)})"
+        for each in members
+    )
+    evidence = (
+        f"{named}: no pod of StatefulSet {observed.name} ({len(observed.members)} replicas) runs this member"
+    )
+    if any(belongs_to(member, pod) for member in members for pod in observed.claims_without_replica):
+        return evidence, way_to_scale_back(observed)[1]
+    return evidence, way_to_remove(observed, members)
+
+
+def way_to_remove(
+    observed: Observation,
+    members: list[Member],
+    sentence: str = "remove it, then start again",
+    afterwards: str = "",
+) -> WayOut:
+    """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays."""
+    leaving = {member.id for member in members}
+    pod = next(
+        pod for pod, each in observed.following.items() if not (each.learner or each.member_id in leaving)
+    )
+    removals = [["member", "remove", each.id] for each in members] if observed.etcdctl else []
+    commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
+    return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
+
+
+def peer_urls_of(observed: Observation, pod: str, name: str, listed: list[Member]) -> list[str]:
+    """Return the peer URLs for a pod whose member is not listed; empty if they cannot be derived.
+
+    They come from the options in the pod template, or else follow the pattern of the other members' URLs.
+    """
+    advertised = observed.option_of(pod, "initial-advertise-peer-urls")
+    if advertised and "$" not in advertised:
+        return advertised.split(",")
+    if of_name := [url for each, url in initial_cluster_of(observed, pod) if each == name]:
+        return of_name
+    patterns = {
+        tuple(url.replace(own, pod) for url in member.peer_urls)
+        for member in listed
+        for own in observed.pods
+        if belongs_to(member, own) and all(own in url for url in member.peer_urls)
+    }
+    return list(patterns.pop()) if len(patterns) == 1 else []
+
+
+def initial_cluster_of(observed: Observation, pod: str) -> list[tuple[str, str]]:
+    """Return each name and URL in the `--initial-cluster` of a pod; nothing if a script computes that flag."""
+    text = observed.option_of(pod, "initial-cluster")
+    entries = [entry.strip().partition("=") for entry in text.split(",") if "$" not in text]
+    return [(name, url) for name, equals, url in entries if equals]

@@ -1,0 +1,170 @@
+"""Finds the `etcdctl` options and the identity that reach the members, if the most likely options have failed.
+
+Each error can reveal something that the pod template does not show: a program that the image lacks, or a variable that
+comes from a Secret or from the image. So the candidates are derived again after every attempt.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Self
+
+from replace_etcd.cluster import Object
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.etcd.command_results import OutcomeKind
+from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.etcd.health import ClusterHealth, read_statuses
+from replace_etcd.kubernetes.shapes.etcdctl_access import (
+    DOCUMENTED,
+    ROOT_PASSWORD,
+    accesses,
+    conflicts_in,
+    credentials_of,
+    documented_access,
+    without_env,
+)
+from replace_etcd.kubernetes.shapes.known_shapes import client_secret
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.observation.value import Observation
+from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
+
+NO_ENV, NO_SHELL = '"env": executable file not found', '"sh": executable file not found'
+OF_VARIABLES = ("ETCDCTL_ENDPOINTS names", "ETCDCTL_WRITE_OUT")
+
+
+@dataclass(frozen=True)
+class ReachedBy:
+    """The address of a user cluster's members: namespace, container, and one set of etcdctl options."""
+
+    user_cluster: str
+    container: str
+    etcdctl: EtcdctlAccess | None
+    trial_client: TrialClient | None = None
+
+    @classmethod
+    def of(cls, observed: Observation) -> Self:
+        """Return how the members of this observation were reached."""
+        return cls(observed.namespace, observed.container["name"], observed.etcdctl, observed.trial_client)
+
+
+async def try_other_accesses(
+    tools: Toolbox, asked: Observation, seconds: float, *, after_silence: bool = True
+) -> Observation:
+    """If no member answered, try the container's other endpoints and certificates; return the options that work.
+
+    A server certificate may name only the pod, etcd may listen only on the pod's address, and the image may lack `env`.
+    Options at which the members deny their status do reach the members, so only other identities are tried then.
+    Without `after_silence`, a member that was asked and has not answered ends the search.
+    """
+    running = {each.name: each.answer for each in asked.members if each.answer and each.is_running}
+    is_silence = all(
+        each.kind is not OutcomeKind.FAILED and NO_ENV not in each.words for each in running.values()
+    )
+    if asked.statuses or not running or (is_silence and not after_silence):
+        return asked
+
+    async def ask(access: EtcdctlAccess, pods: Collection[str]) -> ClusterHealth:
+        place = replace(ReachedBy.of(asked), etcdctl=access)
+        return await read_statuses(EtcdClient(tools), place, pods, seconds=seconds)
+
+    if not asked.health.denied:
+        said = [answer.words for answer in asked.health.silent.values()]
+        search, found = (
+            AccessSearch(asked.container, tools.settings, asked.namespace, said),
+            ClusterHealth({}),
+        )
+        for access in search:
+            found = await ask(access, running)
+            if found.statuses or found.denied:
+                asked = replace(asked.with_answers(found), etcdctl=access)
+                break
+            search.failed_with(answer.words for answer in found.silent.values())
+        else:
+            # A refusal of the variables says more than the missing `env`. Silence does not: they may name no member.
+            signs = OF_VARIABLES if after_silence else (*OF_VARIABLES, "deadline exceeded")
+            telling = {pod: each for pod, each in found.silent.items() if any(s in each.words for s in signs)}
+            return asked.with_answers(ClusterHealth({}, telling))
+    for access in [] if asked.statuses else _other_identities(asked, tools.settings):
+        if (found := await ask(access, asked.health.denied)).statuses:
+            return replace(asked.with_answers(found), etcdctl=access)
+    return asked
+
+
+def _other_identities(observed: Observation, settings: Settings) -> list[EtcdctlAccess]:
+    """Return the current options with each other identity of the container: root's password, or another certificate."""
+    container, current = observed.container, observed.etcdctl or documented_access(settings)
+    has_password = any(each["name"] in ROOT_PASSWORD for each in credentials_of(container))
+    changes: list[Object] = (
+        [{"logs_in_as_root": True}] if has_password and not current.logs_in_as_root else []
+    )
+    keys = {access.cert: access.key for access in accesses(container, settings, observed.namespace)}
+    changes += [{"cert": cert, "key": key} for cert, key in keys.items() if cert != current.cert]
+    return [current.model_copy(update=change) for change in changes]
+
+
+def client_secrets(observed: Observation, settings: Settings) -> tuple[dict[str, str], str]:
+    """Return the Secrets that a client Pod may mount, and the default: the only one of the settings, or the product's.
+
+    Each Secret has the key of root's password, or "" if it has root's certificate. The permission to start a run must
+    not allow mounting an arbitrary Secret, so a request can only choose among these.
+    """
+    entries = [client_secret(observed.stateful_set, observed.container), *settings.client_secrets]
+    named = [entry.replace("{stateful_set}", observed.name).partition("/")[::2] for entry in entries]
+    return {name: key for name, key in named if name}, named[1 if len(named) == 2 else 0][0]
+
+
+class AccessSearch:
+    """Yields each candidate once. The caller passes the errors of a failed attempt to `failed_with`."""
+
+    def __init__(self, container: Object, settings: Settings, namespace: str, errors: Iterable[str]) -> None:
+        """`errors` are those of the first attempt, which used the first of `accesses`."""
+        self._container, self._settings, self._namespace = container, settings, namespace
+        self._errors = list(errors)
+        self._tried = [_command(accesses(container, settings, namespace)[0])]
+
+    def __iter__(self) -> Iterator[EtcdctlAccess]:
+        while found := self.untried(most=1):
+            yield from found
+
+    def untried(self, most: int | None = None) -> list[EtcdctlAccess]:
+        """Return the candidates that were not returned before, the most promising first."""
+        found: list[EtcdctlAccess] = []
+        for access in other_accesses(
+            self._container, self._settings, self._namespace, "\n".join(self._errors)
+        ):
+            if len(found) != most and _command(access) not in self._tried:
+                self._tried.append(_command(access))
+                found.append(access)
+        return found
+
+    def failed_with(self, errors: Iterable[str]) -> None:
+        """Record the errors of the last attempt."""
+        self._errors += errors
+
+
+def other_accesses(container: Object, settings: Settings, namespace: str, said: str) -> list[EtcdctlAccess]:
+    """Return the etcdctl options that can still work after the errors in `said`, the most promising first."""
+    seen = conflicts_in(said)
+    found = accesses(container, settings, namespace)
+    if NO_SHELL in said:  # sh is needed only to log in; a certificate is enough to read the status
+        found = [access.model_copy(update={"logs_in_as_root": False}) for access in found]
+    cleared = [each.model_copy(update={"clear": list(dict.fromkeys([*each.clear, *seen]))}) for each in found]
+    if NO_ENV in said:
+        bare = [each for access in found if not (each := without_env(access, container, seen)).clear]
+        if NO_SHELL in said:
+            return bare
+        # Variables for the TLS files cost nothing. Those for endpoint and timeouts are used only without a shell.
+        with_files = [each for each in bare if set(each.already_set) <= set(DOCUMENTED)]
+        return [*with_files, *(each.model_copy(update={"by_shell": True}) for each in cleared)]
+    if seen or NO_SHELL in said:
+        return cleared
+    first, *others = found
+    # "x509" means that the client rejected the server's certificate. A server that rejects the client's disconnects.
+    other_endpoint_first = "x509" in said
+    return sorted(others, key=lambda access: (access.cert == first.cert) is not other_endpoint_first)
+
+
+def _command(access: EtcdctlAccess) -> list[str]:
+    """Return the command line, which is the same for candidates that differ only in options that variables set."""
+    return etcdctl([], access, endpoint=access.endpoint, seconds=1)

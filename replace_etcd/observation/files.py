@@ -1,0 +1,107 @@
+"""Reads files in etcd's running pods: its certificates, and the scripts of its image. Private keys are never read."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from replace_etcd.cluster import AdminCluster, Object
+from replace_etcd.errors import NotSent, OutcomeUnknown, ReplacementError
+from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models.advice_text import printable
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.observation.replica import now_of
+from replace_etcd.observation.value import CertificateFile, CertificatesInPods, Observation
+from replace_etcd.runtime.certificates import Certificate, parse_certificates
+from replace_etcd.runtime.gather import gather
+
+READ_SECONDS = 10.0
+NO_PROGRAM = "executable file not found"
+OPTIONS = ("cert-file", "peer-cert-file", "client-cert-file", "trusted-ca-file", "peer-trusted-ca-file")
+_BY_SHELL = (
+    'for file; do [ ! -e "$file" ] || while IFS= read -r line || [ -n "$line" ]; do printf "%s\\n" "$line"; done'
+    ' <"$file" || exit; done'
+)
+
+
+class NotRead(Exception):
+    """The files may exist, but their text is not known; the message says why."""
+
+
+class NoReader(NotRead):
+    """The image has neither `cat` nor a shell."""
+
+
+async def read_files(
+    cluster: AdminCluster, observed: Observation, container: Object, paths: Sequence[str], pods: Iterable[str]
+) -> str:
+    """Return the text of those files that exist, from the first of the pods that runs the container's image."""
+    pod = next((pod for pod in pods if _runs_image(observed.pods[pod], container)), None)
+    if pod is None:
+        raise NotRead(f"no survivor runs {container['image']}")
+    for reader in (["cat"], ["sh", "-c", _BY_SHELL, "sh"]):
+        try:
+            answer = await cluster.execute(
+                observed.namespace, pod, container["name"], [*reader, *paths], seconds=READ_SECONDS
+            )
+        except OutcomeUnknown as error:
+            if NO_PROGRAM not in str(error):
+                raise
+            continue
+        if errors := [line for line in answer.stderr.splitlines() if "No such file" not in line]:
+            raise NotRead(printable(errors[0]))
+        return answer.stdout
+    raise NoReader(f"{container['image']} has neither cat nor sh")
+
+
+async def read_entrypoint(cluster: AdminCluster, observed: Observation, pods: Iterable[str]) -> str:
+    """Return the start scripts of etcd's image; empty if the image has none. `NotRead` if that is not known."""
+    try:
+        return await read_files(cluster, observed, observed.container, ENTRYPOINT, pods)
+    except NoReader:  # the scripts need a shell
+        return ""
+
+
+def _runs_image(pod: Object, container: Object) -> bool:
+    containers = [*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or [])]
+    return any(
+        (each["name"], each["image"]) == (container["name"], container["image"]) for each in containers
+    )
+
+
+async def read_certificates(cluster: AdminCluster, observed: Observation) -> Observation:
+    """Add the certificates of every running pod, because a renewed Secret reaches the pods at different times."""
+    container, access = observed.container, observed.etcdctl
+    if access is None or not (paths := certificate_files(container, access)):
+        return observed
+    authorities = {access.cacert, *(option(container, name) for name in OPTIONS if name.endswith("ca-file"))}
+
+    async def read(pod: str, *paths: str) -> tuple[list[Certificate], str]:
+        command = ["cat", *(expand(path, container, pod, observed.namespace) for path in paths)]
+        try:
+            answer = await cluster.execute(
+                observed.namespace, pod, container["name"], command, seconds=READ_SECONDS
+            )
+            return parse_certificates(answer.stdout), answer.stderr.strip()[-300:]
+        except NotSent:  # the reason is this worker's rate limit, not the pod
+            raise
+        except (ReplacementError, ValueError) as error:
+            return [], str(error) if NO_PROGRAM in str(error) else ""
+
+    running = [member.name for member in observed.members if member.is_running]
+    answers, files = await gather(*(read(pod, *paths) for pod in running)), []
+    for pod, (own, _) in zip(running, answers, strict=True):
+        # The output of one `cat` does not show where a file ends.
+        for path in paths if any(one.not_after <= now_of(cluster) for one in own) else ():
+            if found := (await read(pod, path))[0]:
+                decisive = max(found, key=lambda one: one.not_after) if path in authorities else found[0]
+                in_pod = expand(path, container, pod, observed.namespace)
+                files.append(CertificateFile(pod, in_pod, decisive, path in authorities))
+    found = sorted({one for own, _ in answers for one in own}, key=lambda one: one.not_after)
+    in_pods = CertificatesInPods(paths, found, sorted({message for _, message in answers if message}))
+    return replace(observed, certificates=files, certificates_in_pods=in_pods)
+
+
+def certificate_files(container: Object, access: EtcdctlAccess) -> list[str]:
+    """Return the paths of the certificates that etcd and `etcdctl` use, without duplicates."""
+    named = [path for name in OPTIONS if (path := option(container, name)) is not None]
+    return list(dict.fromkeys([*named, *(file for file in (access.cert, access.cacert) if file)]))

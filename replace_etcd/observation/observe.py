@@ -1,0 +1,251 @@
+"""Makes an `Observation`: reads the objects of an etcd, asks its members, and reads why some do not serve.
+
+A single query can mislead: a leader has just died, a container is about to restart, or an answer is slow. So the
+members are asked again for as long as the caller's `patience` says.
+"""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster, Object
+from replace_etcd.errors import NotSent
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.etcd.command_results import CommandOutcome, answer_of
+from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, HashKv
+from replace_etcd.etcd.health import prefetch_with_hashes, read_statuses
+from replace_etcd.etcd.keyspace import read_hashes
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.ordinals import first_pod
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
+from replace_etcd.observation import replica
+from replace_etcd.observation.access import ReachedBy, try_other_accesses
+from replace_etcd.observation.files import read_certificates
+from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+TRIES = 2  # a single lost connection does not mean that the member has failed
+CONFIRM_SECONDS = 1.0
+
+
+@dataclass(frozen=True)
+class WaitLimits:
+    """How long an observation waits for each kind of temporary condition, in seconds."""
+
+    answer: float
+    slow_answer: float = 0.0
+    """The timeout of a second query to a running member that has not answered, so that a slow member is not failed."""
+    election: float = 0.0
+    """The wait for a leader election, and for a running member to follow the leader."""
+    start: float = 0.0
+    """The wait for a starting container, and for running members that do not answer while there is no majority."""
+    defragmentation: float = 0.0
+    pause: float = 0.3
+
+
+BRIEFLY = WaitLimits(answer=3.0, slow_answer=6.0, election=2.0, pause=2.0)
+"""An election takes one to two election timeouts, 1 s each by default."""
+
+
+def during_election(observed: Observation, limits: WaitLimits) -> float:
+    """An election is not a lost quorum, and a member follows its dead leader until the election timeout."""
+    may_elect = not observed.has_majority and len(observed.statuses) >= observed.quorum
+    return limits.election if may_elect or observed.is_led_from_outside else 0.0
+
+
+async def read_objects(
+    tools: Toolbox, stateful_set: Object, pods: Iterable[Object] | None = None
+) -> Observation:
+    """Return what Kubernetes has of an etcd, before any member is asked. The pods are listed unless they are given."""
+    namespace, name = (
+        stateful_set["metadata"]["namespace"],
+        container_name(stateful_set, tools.settings.container),
+    )
+    specs = [stateful_set["spec"]["template"]["spec"]]
+    config_maps = await read_config_maps(
+        tools.cluster, namespace, specs, name, first_pod=first_pod(stateful_set)
+    )
+    named = {
+        pod["metadata"]["name"]: pod for pod in (await pods_of(tools, stateful_set) if pods is None else pods)
+    }
+    return of_objects(stateful_set, name, config_maps, named)
+
+
+async def observe(
+    tools: Toolbox,
+    objects: Observation,
+    limits: WaitLimits = BRIEFLY,
+    *,
+    patience: Callable[[Observation, WaitLimits], float] = during_election,
+    as_root: Callable[[Observation], Awaitable[TrialClient | None]] | None = None,
+    only: Collection[str] | None = None,
+) -> Observation:
+    """Return the etcd as it is now. `NotSent` if this worker's rate limit has kept a member from being asked.
+
+    `patience` says for how many seconds since the first query the observation may still change by itself. `as_root` is
+    called once if a member denies its status, to provide a client Pod. A survey of many clusters asks `only` some
+    members, once, and reads nothing about the others: an exec takes CPU from a member, and a hash reads its database.
+    """
+    cluster, etcd = tools.cluster, EtcdClient(tools)
+    access = objects.etcdctl or accesses(objects.container, tools.settings, objects.namespace)[0]
+    objects = replace(objects, etcdctl=access)
+    if only is not None:
+        asked = await _ask_first(tools, objects, only, limits)
+        found = await gather(*(_with_cause(cluster, asked, each) for each in asked.members))
+        return replace(asked, members=list(found), now=replica.now_of(cluster))
+
+    begun = time.monotonic()
+    asked, read = await gather(_ask_first(tools, objects, None, limits), read_certificates(cluster, objects))
+    asked, is_first = (
+        replace(read, members=asked.members, etcdctl=asked.etcdctl, asked_at=asked.asked_at),
+        True,
+    )
+    while True:
+        if as_root and asked.health.denied:
+            asked, as_root, begun = replace(asked, trial_client=await as_root(asked)), None, time.monotonic()
+            asked = await _ask(etcd, asked, limits.answer) if asked.trial_client else asked
+        observed = await _with_causes(cluster, await _ask_silent_again(etcd, asked, limits))
+        if observed.health.leader is None:
+            # Raises if the API server is unreachable, so that its outage is not reported as a lost quorum.
+            await cluster.get(STATEFUL_SET, observed.name, observed.namespace)
+        limit = patience(observed, limits)
+        if not limit or (not is_first and time.monotonic() - begun >= limit):
+            break
+        await asyncio.sleep(limits.pause)
+        members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
+        asked, is_first = await _ask(etcd, replace(asked, members=members), limits.answer), False
+    majority, observed = await gather(_ask_majority(etcd, observed), _with_the_rest(cluster, observed))
+    return replace(observed, majority=majority, now=replica.now_of(cluster))
+
+
+async def _ask_first(
+    tools: Toolbox, objects: Observation, only: Collection[str] | None, limits: WaitLimits
+) -> Observation:
+    asked = await _ask(EtcdClient(tools), objects, limits.answer, only)
+    return await try_other_accesses(tools, asked, limits.answer, after_silence=only is None)
+
+
+async def _ask(
+    etcd: EtcdClient, observed: Observation, seconds: float, only: Collection[str] | None = None
+) -> Observation:
+    asked_at, pods = (
+        time.monotonic(),
+        [each.name for each in observed.members if each.pod] if only is None else only,
+    )
+    health = await read_statuses(etcd, ReachedBy.of(observed), pods, seconds=seconds, tries=TRIES)
+    _raise_if_not_sent(health.silent.values())
+    return replace(observed.with_answers(health), asked_at=asked_at)
+
+
+async def _ask_silent_again(etcd: EtcdClient, asked: Observation, limits: WaitLimits) -> Observation:
+    """Ask running members that did not answer again, with a longer timeout, and find out if their database is locked.
+
+    A defragmentation locks the database: `endpoint status`, `get`, `hashkv` and `alarm list` block until it ends, but
+    `member list` does not (observed on 3.5.1 and 3.6.16). A member that denies its status is not blocked.
+    """
+    place = ReachedBy.of(asked)
+    silent = [
+        each.name for each in asked.members if each.is_running and not (each.status or each.denies_status)
+    ]
+    if not silent or not limits.slow_answer:
+        return asked
+    listings = (partial(etcd.members_by, place, pod, seconds=limits.answer) for pod in silent)
+    second, lists = await gather(
+        read_statuses(etcd, place, silent, seconds=limits.slow_answer),
+        gather(*(answer_of(ask, tries=TRIES) for ask in listings)),
+    )
+    _raise_if_not_sent([*second.silent.values(), *lists])
+    asked = asked.with_answers(replace(second, silent={pod: second.silent[pod] for pod in second.denied}))
+    listing = {pod for pod, answer in zip(silent, lists, strict=True) if answer.value is not None}
+    locked = listing - {*second.statuses, *second.denied}
+    return replace(
+        asked, members=[replace(each, is_database_locked=each.name in locked) for each in asked.members]
+    )
+
+
+async def _with_causes(cluster: AdminCluster, asked: Observation) -> Observation:
+    async def with_cause_and_node(member: MemberEvidence) -> MemberEvidence:
+        if member.name in asked.following:
+            return member
+        # A container in a crash loop may have been running just at the previous read.
+        member = replace(member, pod=await cluster.get(POD, member.name, asked.namespace))
+        return await replica.with_node(cluster, await _with_cause(cluster, asked, member))
+
+    members = await gather(*map(with_cause_and_node, asked.members))
+    return replace(asked, members=list(members), now=replica.now_of(cluster))
+
+
+async def _with_cause(cluster: AdminCluster, asked: Observation, member: MemberEvidence) -> MemberEvidence:
+    is_on_lost_node = member.node is not None and not member.node.is_ready
+    if member.name in asked.following or member.is_only_ready or is_on_lost_node:
+        return member
+    return await replica.collect_member(cluster, asked.namespace, member, asked.stateful_set)
+
+
+async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observation:
+    """Add the volumes and logs of the members that serve, and the volumes that no pod uses."""
+
+    async def completed(member: MemberEvidence) -> MemberEvidence:
+        if member.name not in observed.following:
+            return member
+        logs, member = await gather(
+            replica.recent_log(cluster, observed.namespace, member),
+            replica.with_storage(cluster, observed.namespace, member, observed.stateful_set),
+        )
+        return replace(member, logs=logs)
+
+    members, observed = await gather(
+        gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)
+    )
+    return replace(observed, members=list(members))
+
+
+async def _ask_majority(etcd: EtcdClient, observed: Observation) -> MajorityView:
+    """Read the member list, the alarms and the hashes from the voters, with one exec in each. Learners serve none."""
+    place, voters = (
+        ReachedBy.of(observed),
+        [pod for pod, status in observed.following.items() if not status.learner],
+    )
+    if not voters or observed.locked:
+        return MajorityView()
+    if not observed.has_majority:  # the others may have left the cluster
+        listed = await answer_of(partial(etcd.members_by, place, voters[0]))
+        _raise_if_not_sent([listed])
+        if not replace(observed, majority=MajorityView(listed.value)).has_majority:
+            return MajorityView(listed.value, why_no_members=listed.error)
+    questions = {pod: [MEMBER_LIST] for pod in voters} | {voters[0]: [MEMBER_LIST, ALARM_LIST]}
+    etcd = await prefetch_with_hashes(etcd, place, questions)
+    lists = await gather(*(answer_of(partial(etcd.members_by, place, pod)) for pod in voters))
+    _raise_if_not_sent(lists)
+    failed = next((each for each in lists if each.error), CommandOutcome())
+    if failed.error and not failed.is_denied:
+        return MajorityView(why_no_hashes=failed.words, why_no_members=failed.error)
+    alarms, hashes = await gather(
+        answer_of(partial(etcd.alarms_by, place, voters[0])),
+        answer_of(partial(_confirmed_hashes, etcd, place, voters)),
+    )
+    _raise_if_not_sent([alarms, hashes])
+    is_agreed = all(each.value == lists[0].value for each in lists)
+    return MajorityView(lists[0].value, alarms.value, hashes.value, hashes.words, failed.error, is_agreed)
+
+
+async def _confirmed_hashes(etcd: EtcdClient, place: ReachedBy, pods: Sequence[str]) -> dict[str, HashKv]:
+    """Read the members' data hashes, and read them again if they differ: a compaction makes them differ briefly."""
+    hashes = await read_hashes(etcd, place, pods)
+    if len({each.hash for each in hashes.values()}) == 1:
+        return hashes
+    await asyncio.sleep(CONFIRM_SECONDS)
+    return await read_hashes(etcd, place, pods)
+
+
+def _raise_if_not_sent(answers: Iterable[CommandOutcome[Any]]) -> None:
+    for answer in answers:
+        if isinstance(answer.error, NotSent):
+            raise answer.error

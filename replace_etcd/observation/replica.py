@@ -1,0 +1,202 @@
+"""Reads what Kubernetes has about one replica: its Events, claims, volumes, node and logs.
+
+A diagnosis is possible with partial evidence, so an object that may not be read is noted as `Unread`.
+"""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import count
+
+from replace_etcd.cluster import CLAIM, EVENT, NODE, VOLUME, AdminCluster, Object
+from replace_etcd.errors import ClusterError, Forbidden, Unreachable
+from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.kubernetes.ordinals import first_ordinal
+from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.placement.storage import claims_of
+from replace_etcd.kubernetes.pods.member_pods import claim_names
+from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, Observation, Unread
+from replace_etcd.runtime.gather import gather
+
+BACK_OFF = "CrashLoopBackOff"
+TAIL_LINES = 3000
+"""How many log lines to read. After a crash, Go prints the stack of every goroutine below the line with the error."""
+LOG_SECONDS = 5.0
+"""The timeout for reading a log. Without it, a kubelet that hangs would use up the whole timeout of a request."""
+RECENT_SECONDS = 8
+"""How far back the recent log goes. A member that cannot reach its peers logs a warning at least every 5 s."""
+RECENTLY = timedelta(minutes=5)
+"""How far back the restarts and the log of a member that serves count: the kubelet's longest back-off."""
+LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving symlinks")
+"""The kubelet sends these texts in place of a log, with status 200."""
+STORAGE = "claims and volumes"
+
+
+def now_of(cluster: AdminCluster) -> datetime:
+    """Return the API server's current time, or the local time if the API server has not reported a time."""
+    return cluster.now() or datetime.now(UTC)
+
+
+async def collect_member(
+    cluster: AdminCluster, namespace: str, member: MemberEvidence, stateful_set: Object | None = None
+) -> MemberEvidence:
+    """Add the Events, the claims with their volumes, and the logs of a member that does not serve."""
+    events, logs, member = await gather(
+        _warning_events(cluster, namespace, member),
+        _logs(cluster, namespace, member),
+        with_storage(cluster, namespace, member, stateful_set),
+    )
+    if isinstance(events, Unread):
+        return replace(member, logs=logs, unread=(*member.unread, events))
+    return replace(member, logs=logs, events=events)
+
+
+async def recent_log(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> Logs:
+    """Return the log of a member that serves: only the log shows a slow disk."""
+    read = partial(cluster.read_log, namespace, member.name, member.container, lines=TAIL_LINES)
+    log = await _log(partial(read, since_seconds=int(RECENTLY.total_seconds())))
+    return Logs(log.value or "", unread=log.words)
+
+
+async def with_storage(
+    cluster: AdminCluster, namespace: str, member: MemberEvidence, stateful_set: Object | None
+) -> MemberEvidence:
+    """Add the claims that the pod mounts, or that its StatefulSet would give it, and their volumes."""
+    own = claim_names(stateful_set, member.name) if stateful_set else []
+    shared = claims_of(member.pod or (stateful_set["spec"]["template"] if stateful_set else {"spec": {}}))
+    try:
+        found = await gather(
+            *(cluster.get(CLAIM, name, namespace) for name in dict.fromkeys([*own, *shared]))
+        )
+        bound = {each["metadata"]["name"]: each["spec"].get("volumeName") for each in found if each}
+        is_scheduled = bool(member.pod and member.pod["spec"].get("nodeName"))
+        is_new = bool(own) and not is_scheduled and not any(map(bound.get, own))
+        member = replace(member, claims=[each for each in found if each], never_had_volume=is_new)
+        volumes = {claim: await cluster.get(VOLUME, name) for claim, name in bound.items() if name}
+    except Forbidden as error:
+        return replace(member, unread=(*member.unread, Unread(STORAGE, str(error))))
+    return replace(member, volumes={claim: volume for claim, volume in volumes.items() if volume})
+
+
+async def with_node(
+    cluster: AdminCluster, member: MemberEvidence, nodes: Sequence[Object] | None = None
+) -> MemberEvidence:
+    """Add the pod's node. For an unscheduled pod, add the node to which its volume is bound, if any."""
+    try:
+        nodes = await cluster.find(NODE) if nodes is None else nodes
+    except Forbidden as error:
+        return replace(member, unread=(*member.unread, Unread("nodes", str(error))))
+    if not (name := member.pod and (member.pod["spec"].get("nodeName") or _node_of_volumes(member, nodes))):
+        return member
+    node = next((node for node in nodes if node["metadata"]["name"] == name), None)
+    if node is None:
+        return replace(member, node=NodeEvidence(name, is_ready=False, is_deleted=True))
+    taints = tuple(f"{taint['key']}:{taint['effect']}" for taint in node["spec"].get("taints") or [])
+    return replace(member, node=NodeEvidence(name, is_ready=node_is_ready(node), taints=taints))
+
+
+async def with_unused_volumes(cluster: AdminCluster, observed: Observation) -> Observation:
+    """Add the claims that remain from a scale-down; without a majority, also the volumes whose claims are gone."""
+    stateful_set, former = observed.stateful_set, {each.name: each for each in observed.former}
+    for ordinal in count(first_ordinal(stateful_set) + len(observed.members)):
+        name = f"{observed.name}-{ordinal}"
+        found = MemberEvidence(name, observed.container["name"], observed.pods.get(name))
+        found = await with_storage(cluster, observed.namespace, found, stateful_set)
+        kept = [
+            each["metadata"]["name"] for each in found.claims if "deletionTimestamp" not in each["metadata"]
+        ]
+        if set(kept).isdisjoint(claim_names(stateful_set, name)):
+            break
+        former[name] = found
+    observed = replace(observed, former=list(former.values()))
+    if observed.has_majority or not (prefixes := claim_names(stateful_set, f"{observed.name}-")):
+        return observed
+    try:
+        volumes = await cluster.find(VOLUME)
+    except Forbidden as error:
+        return replace(observed, unread=(*observed.unread, Unread("released volumes", str(error))))
+    of_member = re.compile(rf"{observed.namespace}/(?:{'|'.join(map(re.escape, prefixes))})\d+")
+    released = [
+        each
+        for each in volumes
+        if (each.get("status") or {}).get("phase") in ("Released", "Failed")
+        and of_member.fullmatch("{namespace}/{name}".format_map(each["spec"]["claimRef"]))
+    ]
+    return replace(observed, released_volumes=released)
+
+
+async def _warning_events(
+    cluster: AdminCluster, namespace: str, member: MemberEvidence
+) -> list[Object] | Unread:
+    about = f"kind=StatefulSet,involvedObject.name={member.name.rpartition('-')[0]},reason=FailedCreate"
+    about = f"uid={member.pod['metadata']['uid']}" if member.pod else about
+    try:
+        events = await cluster.find(EVENT, namespace, fields=f"involvedObject.{about}")
+    except Forbidden as error:
+        return Unread("Events", str(error))
+    # A restart after a failed probe is reported in an Event of type Normal, with the reason Killing.
+    wanted = [event for event in events if event.get("type") != "Normal" or event.get("reason") == "Killing"]
+    wanted = [event for event in wanted if member.pod or member.name in event["message"].split()]
+    return sorted(wanted, key=lambda event: str(event.get("lastTimestamp") or event.get("eventTime") or ""))
+
+
+def _node_of_volumes(member: MemberEvidence, nodes: Sequence[Object]) -> str:
+    for claim in member.claims:
+        if volume := member.volumes.get(claim["metadata"]["name"]):
+            users = [node["metadata"]["name"] for node in nodes if volume_fits(volume, node)]
+            if len(users) <= 1:
+                return str(users[0]) if users else node_of_volume(volume, claim)
+    return ""
+
+
+async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> Logs:
+    status = member.unfinished_init_container or member.container_status
+    state = status.get("state") or {}
+    has_ended = bool(status.get("lastState")) or (state.get("waiting") or {}).get("reason") == BACK_OFF
+    if not has_ended and "running" not in state and "terminated" not in state:
+        return Logs()
+    read = partial(cluster.read_log, namespace, member.name, status["name"], lines=TAIL_LINES)
+    current, previous, recent = await gather(
+        _log(read),
+        _log(partial(read, previous=True), wanted=has_ended),
+        _log(partial(read, since_seconds=RECENT_SECONDS), wanted="running" in state),
+    )
+    unread = "" if previous.value and "running" not in state else current.words
+    unread = unread or ("" if member.unfinished_init_container else _written_elsewhere(member))
+    return Logs(current.value or "", previous.value or "", recent.value or "", unread)
+
+
+def _written_elsewhere(member: MemberEvidence) -> str:
+    """Return a message that names etcd's `--log-outputs` if the kubelet does not receive the log; otherwise ""."""
+    containers = (member.pod or {})["spec"].get("containers") or []
+    outputs = next(
+        (option(each, "log-outputs") for each in containers if each["name"] == member.container), None
+    )
+    is_elsewhere = outputs and {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}.isdisjoint(
+        outputs.split(",")
+    )
+    return f"etcd writes its log to {outputs}" if is_elsewhere else ""
+
+
+async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> CommandOutcome[str]:
+    if not wanted:
+        return CommandOutcome()
+    try:
+        async with asyncio.timeout(LOG_SECONDS):
+            text = await read()
+    except TimeoutError:
+        return CommandOutcome(
+            error=Unreachable(f"the kubelet has not sent the log within {LOG_SECONDS:.0f} s")
+        )
+    except (ClusterError, Unreachable) as error:
+        return CommandOutcome(error=error)
+    return (
+        CommandOutcome(error=Unreachable(text))
+        if text.startswith(LOG_IS_GONE)
+        else CommandOutcome(value=text)
+    )

@@ -1,0 +1,347 @@
+"""An etcd as it was observed at one moment: the one value that the commands, the checks and the remedies read.
+
+`observe.py` makes the value, and nothing changes it. A step that needs newer facts observes again.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Self
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import ReplacementError
+from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
+from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus, belongs_to
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
+from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
+from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, is_ready, option
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.runtime.certificates import Certificate
+
+STATUS = "the status of a member"
+
+
+@dataclass(frozen=True)
+class Unread:
+    """A fact that could not be read, and the error in the words of the tool."""
+
+    what: str
+    why: str
+
+
+@dataclass(frozen=True)
+class NodeEvidence:
+    """The state of a pod's node. For an unscheduled pod, the state of the only node that can use the pod's volume."""
+
+    name: str
+    is_ready: bool = True
+    is_deleted: bool = False
+    taints: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Logs:
+    """The last log lines of one container. A field is empty if there are no such lines."""
+
+    current: str = ""
+    """The log of the running container, or of the run that ended last."""
+    previous: str = ""
+    recent: str = ""
+    """The log of the last seconds: a hung process logs nothing, but a member without peers keeps logging warnings."""
+    unread: str = ""
+    """The error that kept the log from being read; empty if the log was read."""
+
+    @property
+    def is_forbidden(self) -> bool:
+        """Whether the worker lacks the permission to read the log."""
+        return self.unread.startswith("403 ")
+
+
+@dataclass(frozen=True)
+class MemberEvidence:
+    """The evidence about one replica of the StatefulSet and its etcd member."""
+
+    name: str
+    container: str
+    pod: Object | None
+    answer: CommandOutcome[MemberStatus] | None = None
+    """The outcome of `etcdctl endpoint status` in the pod; None if the command was not attempted."""
+    is_database_locked: bool = False
+    """Whether `member list` works while `endpoint status` does not, as during a defragmentation."""
+    node: NodeEvidence | None = None
+    claims: list[Object] = field(default_factory=list)
+    events: list[Object] = field(default_factory=list)
+    """The warning Events about the pod, or about its creation if there is no pod; the newest last."""
+    logs: Logs = Logs()
+    """The logs of the failing init container, if there is one; otherwise the logs of the etcd container."""
+    never_had_volume: bool = False
+    """Whether the replica's claims are known to be missing or to wait for a volume, so that it can have no data."""
+    volumes: dict[str, Object] = field(default_factory=dict)
+    """By the name of its claim, each PersistentVolume."""
+    unread: tuple[Unread, ...] = ()
+
+    @property
+    def status(self) -> MemberStatus | None:
+        """The status that the member reported; None if it did not answer."""
+        return self.answer.value if self.answer else None
+
+    @property
+    def container_status(self) -> Object:
+        """The etcd container's entry in `containerStatuses`; empty before the kubelet has seen the pod."""
+        statuses = self._pod_status.get("containerStatuses") or []
+        return next((status for status in statuses if status["name"] == self.container), {})
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the etcd container runs."""
+        return "running" in (self.container_status.get("state") or {})
+
+    @property
+    def is_only_ready(self) -> bool:
+        """Whether the member counts as healthy without a status: a survey does not ask a Ready pod on a Ready node."""
+        return self.answer is None and is_ready(self.pod) and (self.node is None or self.node.is_ready)
+
+    @property
+    def denies_status(self) -> bool:
+        """Whether the member answered by rejecting the identity of `etcdctl`, which shows that its process serves."""
+        return self.answer is not None and self.answer.is_denied
+
+    @property
+    def could_not_be_asked(self) -> bool:
+        """Whether the member may be healthy although it gave no status, for example because the exec was refused."""
+        may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
+        was_asked = self.answer is not None and self.answer.kind in (
+            OutcomeKind.OK,
+            OutcomeKind.NOT_REACHABLE,
+        )
+        return self.denies_status or (may_run and (self.is_database_locked or not was_asked))
+
+    @property
+    def unfinished_init_container(self) -> Object:
+        """The status of the init container that keeps the etcd container from starting; empty if none does."""
+        waiting = (self.container_status.get("state") or {}).get("waiting") or {}
+        if self.container_status and waiting.get("reason") != "PodInitializing":
+            return {}
+        statuses = self._pod_status.get("initContainerStatuses") or []
+        return next((status for status in statuses if not status.get("ready")), {})
+
+    @property
+    def _pod_status(self) -> Object:
+        return (self.pod or {}).get("status") or {}
+
+
+@dataclass(frozen=True)
+class MajorityView:
+    """The member list, alarms and data hashes that the majority reports; a field is None if it is not known."""
+
+    members: list[Member] | None = None
+    alarms: list[Alarm] | None = None
+    hashes: dict[str, HashKv] | None = None
+    """The result of `endpoint hashkv` by pod name, all at the same revision."""
+    why_no_hashes: str = ""
+    why_no_members: ReplacementError | None = None
+    is_agreed: bool = True
+    """Whether every voter has the same member list."""
+
+
+@dataclass(frozen=True)
+class CertificateFile:
+    """A certificate file as a pod sees it."""
+
+    pod: str
+    path: str
+    certificate: Certificate
+    """The first certificate of a chain; of several authorities, the authority that expires last."""
+    is_authority: bool = False
+
+
+@dataclass(frozen=True)
+class CertificatesInPods:
+    """The certificates that the running pods have at etcd's paths, and the errors of `cat`."""
+
+    paths: list[str] = field(default_factory=list)
+    found: list[Certificate] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class Observation:
+    """All that is known about one etcd cluster."""
+
+    stateful_set: Object
+    members: list[MemberEvidence]
+    """One for each replica, whether its pod exists or not."""
+    now: datetime
+    """According to the API server."""
+    majority: MajorityView = MajorityView()
+    container: Object = field(default_factory=dict)
+    """The etcd container of the pod template, with the options from its ConfigMaps."""
+    etcdctl: EtcdctlAccess | None = None
+    """The options with which `etcdctl` has reached the members."""
+    certificates: list[CertificateFile] = field(default_factory=list)
+    """The certificate files of each pod in which a certificate has expired."""
+    certificates_in_pods: CertificatesInPods = CertificatesInPods()
+    config_maps: ConfigMaps = field(default_factory=ConfigMaps)
+    former: list[MemberEvidence] = field(default_factory=list)
+    """The replicas beyond `spec.replicas` that still have a claim or a pod."""
+    released_volumes: list[Object] = field(default_factory=list)
+    """The PersistentVolumes whose claim was a member's, and is gone. They are looked for if no majority serves."""
+    unread: tuple[Unread, ...] = ()
+    unfinished_recovery: WayOut | None = None
+    """How to continue the recovery that holds this etcd."""
+    unfinished_replacement: str = ""
+    """The replica that has the record of a replacement."""
+    trial_client: TrialClient | None = None
+    """The Pod that has repeated as root the commands that etcd denied."""
+    asked_at: float = 0.0
+    """When the members were last asked, by the monotonic clock."""
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the StatefulSet."""
+        return str(self.stateful_set["metadata"]["namespace"])
+
+    @property
+    def name(self) -> str:
+        """The name of the StatefulSet."""
+        return str(self.stateful_set["metadata"]["name"])
+
+    @property
+    def pods(self) -> dict[str, Object]:
+        """The pods that exist, by name."""
+        return {each.name: each.pod for each in (*self.members, *self.former) if each.pod}
+
+    @property
+    def managers(self) -> list[str]:
+        """The owners of the StatefulSet, and the controllers that apply its size."""
+        named = self.stateful_set["metadata"].get("ownerReferences") or []
+        applying = [each for each in owners(self.stateful_set, ["/spec/replicas"]) if each.applies]
+        controllers = [each.manager for each in applying if not is_run_by_people(each)]
+        return [*(f"{each['kind']} {each['name']}" for each in named), *controllers]
+
+    @property
+    def all_unread(self) -> list[Unread]:
+        """The facts that could not be read, of the cluster and of each member."""
+        return [*self.unread, *(fact for each in self.members for fact in each.unread)]
+
+    @property
+    def statuses(self) -> dict[str, MemberStatus]:
+        """The status of each member that answered, by pod name."""
+        return {member.name: member.status for member in self.members if member.status}
+
+    @property
+    def health(self) -> ClusterHealth:
+        """The answers of the members that were asked."""
+        silent = {each.name: each.answer for each in self.members if each.answer and not each.status}
+        return ClusterHealth(self.statuses, silent)
+
+    @property
+    def locked(self) -> list[str]:
+        """The pods whose database is locked."""
+        return [member.name for member in self.members if member.is_database_locked]
+
+    @property
+    def following(self) -> dict[str, MemberStatus]:
+        """The largest group of members that follow one leader. Only this group can be authoritative."""
+        return largest_group_with_leader(self.statuses)
+
+    @property
+    def is_led_from_outside(self) -> bool:
+        """Whether members follow a leader that gave no status. A leader steps down when it loses its quorum."""
+        leaders = {status.leader_id for status in self.following.values()}
+        return bool(leaders) and leaders.isdisjoint(each.member_id for each in self.statuses.values())
+
+    @property
+    def voters(self) -> int:
+        """The size of the membership: as the members list it, else the replicas that have a pod or a member's claim.
+
+        The list of a group does not count if as many members follow another leader: the group may have been wiped.
+        """
+        following, listed = self.following, self.majority.members or []
+        led = sum(status.leader_id != NOBODY for status in self.statuses.values())
+        is_listed = {status.member_id for status in following.values()} <= {member.id for member in listed}
+        if listed and is_listed and 2 * len(following) > led:
+            return sum(not member.learner for member in listed)
+        return len(self.members) + (0 if following else len(self.claims_without_replica))
+
+    @property
+    def quorum(self) -> int:
+        """How many voters etcd needs."""
+        return quorum(self.voters)
+
+    @property
+    def has_majority(self) -> bool:
+        """Whether a quorum follows one leader, or is Ready where it was not asked."""
+        return len(self.following) + sum(member.is_only_ready for member in self.members) >= self.quorum
+
+    @property
+    def claims_without_replica(self) -> dict[str, str]:
+        """By pod, the claims of former replicas, unless `--initial-cluster` lists the members without that pod."""
+        entries = (option(self.container, "initial-cluster") or "").split(",") if self.former else []
+        is_computed = not all("=" in entry and "$" not in entry.partition("=")[0] for entry in entries)
+        stated = {word for entry in entries for word in re.findall(r"^[^=]+|(?<=//)[^.:]+", entry)}
+        return {
+            each.name: each.claims[0]["metadata"]["name"]
+            for each in self.former
+            if each.claims and (is_computed or each.name in stated)
+        }
+
+    @property
+    def members_without_pod(self) -> list[Member]:
+        """The listed members that no replica runs. They count for the quorum, and never start."""
+        answering = {status.member_id for status in self.following.values()}
+        missing = [member for member in self.majority.members or [] if member.id not in answering]
+        others = [each.name for each in self.members if each.name not in self.following]
+        if len(missing) <= len(others):  # a member need not have the name of its pod
+            return []
+        return [member for member in missing if not any(belongs_to(member, pod) for pod in others)]
+
+    def member(self, pod: str) -> MemberEvidence:
+        """Return what is known about one replica."""
+        return next(member for member in self.members if member.name == pod)
+
+    def option_of(self, pod: str, name: str) -> str:
+        """Return an etcd option as the pod template sets it for a pod; empty if the option is not set."""
+        return expand(option(self.container, name) or "", self.container, pod, self.namespace)
+
+    def with_answers(self, health: ClusterHealth) -> Self:
+        """Return the observation with newer answers of some members."""
+        answers = {
+            pod: CommandOutcome(value=status) for pod, status in health.statuses.items()
+        } | health.silent
+        return replace(self, members=[replace(m, answer=answers.get(m.name, m.answer)) for m in self.members])
+
+
+def of_objects(
+    stateful_set: Object, container: str, config_maps: ConfigMaps, pods: Mapping[str, Object]
+) -> Observation:
+    """Return the observation of an etcd whose members were not asked."""
+    spec, names = (
+        spec_as_started(stateful_set["spec"]["template"], container, config_maps),
+        pod_names(stateful_set),
+    )
+    return Observation(
+        stateful_set,
+        [MemberEvidence(name, container, pods.get(name)) for name in names],
+        datetime.now(UTC),
+        container=spec["containers"][container_index(spec, container)],
+        config_maps=config_maps,
+        former=[MemberEvidence(name, container, pod) for name, pod in pods.items() if name not in names],
+    )
+
+
+def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:
+    """Return, by pod, the largest group of members that follow the same leader in the same cluster."""
+    groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
+    for pod, status in statuses.items():
+        if status.leader_id != NOBODY:
+            groups[status.cluster_id, status.leader_id][pod] = status
+    return max(groups.values(), key=len, default={})
