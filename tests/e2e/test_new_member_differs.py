@@ -11,22 +11,12 @@ from tests.support.backends.lab import newer_etcd
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.holds import asked
 from tests.support.lab.kubectl import Kubectl, KubectlError
-from tests.support.product import FAILED, NAMESPACE, SETTINGS, WITHIN, product_behind_proxy, replaced, until
+from tests.support.product import FAILED, NAMESPACE, WITHIN, product_behind_proxy, replaced, until
+from tests.support.recovery import change_value
 from tests.support.stale_attempts import arrived
 from tests.support.way_out import commands_in
 
 pytestmark = pytest.mark.timeout(600)
-DAMAGE = r"""
-for at in $(grep -abo as-written "$1" | cut -d: -f1); do printf XX | dd of="$1" bs=1 seek="$at" conv=notrunc; done
-"""
-
-
-async def damage(product):
-    """Change a value in the database file of the running member; whether it serves the wrong one."""
-    command = ["sh", "-c", DAMAGE, "sh", "/var/lib/etcd/member/snap/db"]
-    done = await product.cluster.execute(NAMESPACE, FAILED, SETTINGS.container, command, seconds=30)
-    assert done.exit_code == 0, done.stderr
-    return "XX-written" in (await product.etcdctl(FAILED, "get", "damaged", "--consistency=s")).stdout
 
 
 async def is_accepted(kubectl, removal):
@@ -52,7 +42,7 @@ async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_pat
         await product.destroy()
         handle = await product.start()
         await arrived(last_change)
-        await until(lambda: damage(product))
+        await until(lambda: change_value(product, FAILED))
         (damaged,) = (member.id for member in await product.members() if member.name == FAILED)
         last_change.release()
 

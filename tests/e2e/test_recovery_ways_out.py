@@ -7,12 +7,14 @@ import shlex
 import pytest
 
 from lab.binaries import temporal_program
+from replace_etcd.diagnosis.judge import WHOSE_DATA
 from replace_etcd.models.result import Outcome, ReplacementResult
+from tests.support.diagnosing import diagnosed_when, has_problem
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.janitor import restore
 from tests.support.meddling import asked, etcd_35, into_the_window, let_it_start, nothing_left
-from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, product_in_lab
-from tests.support.recovery import approve, next_question, start_recovery, workloads
+from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, product_in_lab, until
+from tests.support.recovery import approve, change_value, next_question, recover, start_recovery, workloads
 from tests.support.way_out import carries_out, check_of, paste
 
 pytestmark = [
@@ -104,3 +106,22 @@ async def test_the_command_of_diagnose_finishes_a_recovery_that_was_terminated_i
         await typed(product, command, "--confirm=kube-etcd", "--watch")
         assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
         assert await workloads(product) == before
+
+
+@carries_out("recovery.findings._stop_members")
+async def test_survivors_that_differ_are_a_decision_in_every_command(tmp_path):
+    async with lab(tmp_path) as product:
+        assert (await product.etcdctl("kube-etcd-0", "put", "damaged", "as-written")).exit_code == 0
+        await until(lambda: change_value(product, "kube-etcd-1"))
+        await product.lab.destroy("kube-etcd-2", "corrupt-wal")
+        etcd = await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("data_differs"))
+        assert etcd["diagnosis"]["next"]["kind"] == "decide"
+        plan = (await product.result(await product.start(dry_run=True))).plan
+        for refusal in (*plan.refusals, *(await recover(product, "kube-etcd")).plan.refusals):
+            assert refusal.way_out.startswith(WHOSE_DATA)
+
+        refused = await recover(product, "kube-etcd", source="kube-etcd-0")
+        await paste(check_of(refused.plan, "need for a restore").commands, product.lab.kubeconfig, tmp_path)
+        result = await recover(product, "kube-etcd", source="kube-etcd-0")
+        assert result.outcome == "recovered", result.reason
+        assert "as-written" in (await product.etcdctl("kube-etcd-1", "get", "damaged")).stdout

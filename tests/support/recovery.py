@@ -110,3 +110,13 @@ async def workloads(product, namespace=NAMESPACE):
         names = [each["metadata"]["name"] for each in await product.kube.list(kind, namespace)]
         found[kind] = [name for name in names if "recovery" in name]
     return found
+
+
+async def change_value(product, pod):
+    """Change the value `as-written` of the key `damaged` in a member's file; whether the member serves that."""
+    script = 'grep -abo as-written "$1" | while IFS=: read -r at _; do'
+    script += ' printf XX | dd of="$1" bs=1 seek="$at" conv=notrunc; done'
+    command = ["sh", "-c", script, "sh", f"{DATA_DIRECTORY}/member/snap/db"]
+    done = await product.cluster.execute(NAMESPACE, pod, CONTAINER, command, seconds=30)
+    assert done.exit_code == 0, done.stderr
+    return "XX-written" in (await product.etcdctl(pod, "get", "damaged", "--consistency=s")).stdout
