@@ -8,21 +8,20 @@ from __future__ import annotations
 
 import secrets
 from datetime import timedelta
-from typing import Any
 
 import structlog
 from pydantic import Field
 
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Caller
-from replace_etcd.api.lookup import FoundRun
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Input, Message, shown_question
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Resolution, SignedReason, Who
-from replace_etcd.temporal import replacements, search_attributes
+from replace_etcd.runs.view import FoundRun
+from replace_etcd.temporal import any_id, replacements, search_attributes
 
 IGNORED = "ignored: the name of the token is always used"
 
@@ -122,29 +121,13 @@ async def _requested_by(services: Services, found: FoundRun) -> str | None:
     if found.details and found.details.request:
         return found.details.replacement.requested_by
     async with temporal_errors():
-        return (await input_of(services, found)).get("requested_by")
-
-
-async def input_of(services: Services, found: FoundRun) -> dict[str, Any]:
-    """The request in a run's history; empty if Temporal lacks the run, or the input is no JSON object."""
-    if found.described is not None:
-        async for event in handle_of(services, found).fetch_history_events(page_size=1):
-            payloads = event.workflow_execution_started_event_attributes.input.payloads[:1]
-            given = await services.client.data_converter.decode(payloads)
-            return given[0] if given and isinstance(given[0], dict) else {}
-    return {}
-
-
-def handle_of(services: Services, found: FoundRun) -> replacements.Handle:
-    """The handle for queries and answers; the run of a whole node may have continued under another run id."""
-    run_id = found.described.run_id if found.described else found.run_id
-    return replacements.handle(services.client, found.workflow_id, run_id)
+        return (await any_id.input_of(services.client, described)).get("requested_by") if described else None
 
 
 async def _send(
     services: Services, found: FoundRun, caller: Caller, update: str, argument: Input, *, question: str | None
 ) -> AnswerResponse:
-    run = handle_of(services, found)
+    run = found.handle(services.client)
     timeout = timedelta(seconds=services.settings.answer_seconds)
     update_id = shown_question.update_id(question, secrets.token_hex(8)) if question else None
     try:

@@ -8,47 +8,25 @@ from __future__ import annotations
 
 import asyncio
 import io
-from dataclasses import dataclass
+from dataclasses import replace
+from http import HTTPStatus
 
-from temporalio.client import WorkflowExecutionDescription, WorkflowExecutionStatus
+from temporalio.client import WorkflowExecutionDescription
 from temporalio.service import RPCError
 
 from replace_etcd.api.problems import Problem, not_found, unavailable
-from replace_etcd.api.services import Services
+from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.spreadsheet import write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.audit.year import Year, year_of
-from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models import failed_replicas
+from replace_etcd.runs.view import FoundRun, RunView, read_run
 from replace_etcd.temporal import any_id, replacements
 
 UUID = any_id.UUID
 TEMPORAL_TIMEOUT_SECONDS = 5.0 + any_id.TIMEOUT.total_seconds()
-
-
-@dataclass(frozen=True)
-class FoundRun:
-    """One run, with Temporal's description and the audit's details; at least one of the two is set.
-
-    If the run has continued as new, `described` is the run that continues it, which takes queries and updates.
-    """
-
-    workflow_id: str
-    run_id: str
-    described: WorkflowExecutionDescription | None
-    details: ReplacementDetails | None
-
-    @property
-    def is_recovery(self) -> bool:
-        """Whether the run is a recovery, and not a replacement."""
-        if self.described is not None:
-            return self.described.workflow_type == recovery.WORKFLOW_TYPE
-        return self.details is not None and bool(self.details.replacement.action)
-
-    @property
-    def is_running(self) -> bool:
-        """Whether Temporal reports the run as running."""
-        return self.described is not None and self.described.status is WorkflowExecutionStatus.RUNNING
+SHOW_SECONDS = 10.0
 
 
 async def list_page(services: Services, filters: Filters, limit: int, cursor: str | None) -> Page:
@@ -101,7 +79,7 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
     """The details of a replacement from the audit; 404 if the audit does not have it."""
     chosen, wanted = _in_admin_cluster(services, name)
 
-    def read(store: AuditStore) -> ReplacementDetails | None:
+    def newest_run(store: AuditStore) -> ReplacementDetails | None:
         usual = [replacements.workflow_id_of(wanted, chosen.admin_cluster)]
         newest = is_user_cluster(wanted) and store.newest_of(
             wanted, chosen.admin_cluster, usual, recoveries=False
@@ -115,7 +93,7 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
         return None if is_elsewhere else found
 
     try:
-        details = await services.audit.ask(read)
+        details = await services.audit.ask(newest_run)
     except AuditUnavailable as error:
         raise unavailable(str(error)) from error
     if details is None:
@@ -138,10 +116,45 @@ async def find(services: Services, name: str) -> FoundRun:
         return FoundRun(described.id, run_id, described, details)
     details = details or await _find_details(services, name, errors)
     if details is not None and not (errors and details.replacement.outcome is None):
-        return FoundRun(details.replacement.workflow_id, details.replacement.run_id, None, details)
+        return _in_audit(details)
     if errors:
         raise unavailable("; ".join(dict.fromkeys(errors)))
     raise not_found(f"there is no replacement {name}; GET /v1/replacements lists all")
+
+
+async def read(services: Services, found: FoundRun) -> RunView:
+    """The state of a run; 503 if Temporal returns an error."""
+    async with temporal_errors():
+        return await read_run(services.client, found, admin_cluster_of(services, found))
+
+
+async def show(services: Services, name: str) -> RunView:
+    """The state of a run for its page, which shows the last recorded state while Temporal is down."""
+    try:
+        found = await find(services, name)
+        async with asyncio.timeout(SHOW_SECONDS):
+            run = await read(services, found)
+    except TimeoutError:
+        outage = unavailable("Temporal does not answer")
+    except Problem as problem:
+        if problem.status != HTTPStatus.SERVICE_UNAVAILABLE:
+            raise
+        outage = problem
+    else:
+        return (
+            run
+            if found.described or run.view.outcome
+            else replace(run, outage="Temporal does not have this run")
+        )
+    try:
+        details = await find_details(services, name)
+    except Problem:
+        raise outage from None
+    return replace(await read(services, _in_audit(details)), outage=outage.detail)
+
+
+def _in_audit(details: ReplacementDetails) -> FoundRun:
+    return FoundRun(details.replacement.workflow_id, details.replacement.run_id, None, details)
 
 
 def _audited_as(run: WorkflowExecutionDescription) -> str:

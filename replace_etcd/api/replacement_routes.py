@@ -13,7 +13,7 @@ from replace_etcd.api import idempotent_start, lookup
 from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, NodeDownBody, ReasonBody, ResolveBody
 from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Caller, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
-from replace_etcd.api.services import InjectedServices, Services, temporal_errors
+from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.state import ReplacementState, state_of
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import Input, Message
@@ -184,9 +184,7 @@ async def listing(services: InjectedServices, _caller: Reader, query: Annotated[
 @router.get("/{id}", summary="Show the state of a replacement", responses=documented(404))
 async def show(services: InjectedServices, _caller: Reader, id: Id) -> ReplacementState:
     """The state comes from Temporal while the replacement runs, and afterwards from the audit."""
-    found = await lookup.find(services, id)
-    async with temporal_errors():
-        return await state_of(services, found)
+    return await state_of(services, id)
 
 
 @router.get("/{id}/audit", summary="Show the audit of a replacement", responses=documented(404))

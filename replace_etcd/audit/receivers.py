@@ -21,8 +21,7 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.proxies import proxy_for
 from replace_etcd.runtime.sessions import create_session
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
 
 Headers = dict[str, str]
 SIGNATURE, TIMESTAMP, DELIVERY = "Replace-Etcd-Signature", "Replace-Etcd-Timestamp", "Replace-Etcd-Delivery"

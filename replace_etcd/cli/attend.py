@@ -1,7 +1,7 @@
 """Attends a run in local mode: runs its worker, prints its progress, asks its questions, and handles Ctrl-C.
 
 A run advances only while a command attends it, and is suspended otherwise. What depends on the workflow's type is in
-`procedures`.
+`questions`.
 """
 
 from __future__ import annotations
@@ -19,15 +19,17 @@ from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExec
 from replace_etcd.cli import invocation, questions, terminal
 from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
 from replace_etcd.cli.follow import follow
-from replace_etcd.cli.procedures import PROCEDURES, Changes, Standing
-from replace_etcd.cli.questions import APPROVAL, Answer
+from replace_etcd.cli.questions import PROCEDURES, Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.temporal import answer_commands, replacements, search_attributes
+from replace_etcd.runs import answers
+from replace_etcd.runs.answers import APPROVAL
+from replace_etcd.runs.phases import Changes, Standing
+from replace_etcd.temporal import replacements, search_attributes
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -66,14 +68,34 @@ def is_suspended(session: Session, run: Run) -> bool:
 def standing_of(run: Run, progress: Progress | None = None) -> Standing:
     """The state in which a suspended run has left the cluster."""
     phase = run.typed_search_attributes.get(search_attributes.PHASE)
-    return PROCEDURES[run.workflow_type].standing(Phase(phase) if phase else None, progress)
+    return PROCEDURES[run.workflow_type].standing(phase, progress)
 
 
-def how_to_go_on(run: Run, *, can_roll_back: bool) -> str:
-    """The commands for a suspended run."""
+def how_to_go_on(run: Run, *, can_roll_back: bool | None = None) -> str:
+    """The commands for a suspended run; by default, its phase decides whether a rollback is offered."""
+    if can_roll_back is None:
+        can_roll_back = standing_of(run).changes is not Changes.IRREVERSIBLE
     text = f"{run.id} is suspended; continue it with:\n  {PROCEDURES[run.workflow_type].command(run.id)}"
-    abort = f"\nor roll it back with:\n  replace-etcd abort {answer_commands.user_cluster_of(run.id)}"
+    abort = f"\nor roll it back with:\n  replace-etcd abort {answers.user_cluster_of(run.id)}"
     return text + (abort if can_roll_back else "")
+
+
+def suspension(run: Run) -> str:
+    """The state in which a suspended run has left the cluster, and how to continue the run."""
+    return _needs_newer_release(run) or f"{standing_of(run).words}\n{how_to_go_on(run)}"
+
+
+def require_known_phase(run: Run) -> None:
+    """Refuse to continue a run of a newer release: this release's worker cannot replay its history."""
+    if why := _needs_newer_release(run):
+        raise CliError(why, Exit.REFUSED)
+
+
+def _needs_newer_release(run: Run) -> str:
+    phase = run.typed_search_attributes.get(search_attributes.PHASE)
+    if phase in (None, *Phase):
+        return ""
+    return f"{run.id} is suspended in the phase {phase}: continue it with the newer release that started it"
 
 
 class Approver:
@@ -301,7 +323,7 @@ class Attendant:
             progress = self._seen.get(run.id)
             if progress and (run.id, progress.waiting_since) in self._unanswered:
                 lines.append(f"{run.id} is suspended until it gets one of these answers:")
-                lines += [f"  {answer_commands.command(choice, run.id)}" for choice in progress.choices]
+                lines += [f"  {answers.command(choice, run.id)}" for choice in progress.choices]
             if standing_of(run, progress).changes is Changes.IRREVERSIBLE:
                 code = Exit.INCOMPLETE
         if lines:
@@ -374,7 +396,7 @@ async def _send(client: Client, run: Run, answer: Answer) -> bool:
         print_message(f"the answer was rejected: {error}")
         return False
     except TimeoutError as error:
-        go_on = f"check with:\n  replace-etcd status {answer_commands.user_cluster_of(run.id)}"
+        go_on = f"check with:\n  replace-etcd status {answers.user_cluster_of(run.id)}"
         raise CliError(
             f"{error}\n{how_to_go_on(run, can_roll_back=False) if invocation.is_local() else go_on}",
             Exit.FAILED,

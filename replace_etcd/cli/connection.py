@@ -23,9 +23,9 @@ from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.models import Input, Message
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.near import did_you_mean
+from replace_etcd.runs.answers import user_cluster_of
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import any_id, replacements, search_attributes, service, worker_queries
-from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.outages import TRANSIENT_STATUSES
 from replace_etcd.temporal.sdk_errors import in_words

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import NoReturn
 
 from temporalio.service import RPCError
@@ -14,7 +15,7 @@ from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator, ProgressView, ReplicaProgress
 from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.models.result import Progress
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import any_id, replacements
 
 POLL_SECONDS = 0.3
 REPLICAS_PER_POLL = 3
@@ -55,6 +56,9 @@ async def _poll(
 ) -> NoReturn:
     if view.is_of_fleet:  # that workflow continues as a new run when its history grows long
         run = _handle(run, run.id, None)
+    if view.action:
+        with suppress(RPCError):  # the phases of a restore are shown then
+            view.action = str((await any_id.request_of(run._client, run)).get("action", view.action))
     running: dict[str, str] = {}
     while True:
         try:

@@ -18,8 +18,8 @@ from replace_etcd.cli.options import login_name
 from replace_etcd.models import Input
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.runs.web_ui import invalid_input
 from replace_etcd.runtime.text_file import read_text
-from replace_etcd.temporal.details import invalid_input
 
 I = TypeVar("I", bound=Input)  # noqa: E741
 SINGLE_MEMBER_OPTIONS = {

@@ -16,32 +16,13 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.runs.phases import phases_of
 from replace_etcd.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"
 ANSWER_WITHIN = 5.0
 LONGEST_MESSAGE = 1024  # the limit of events.k8s.io, which serves the same objects
 
-PHASES = {
-    Phase.WAITING_FOR_NODE: "waits for {node}, which another replacement has locked",
-    Phase.PROTECTING: "has started: member {member}, on {node}",
-    Phase.DRAINING: "evicts {replica} from {node}",
-    Phase.SNAPSHOTTING: "takes a snapshot of a survivor",
-    Phase.REMOVING: "removes member {member}; from here on it cannot be rolled back",
-    Phase.CLEANING: "empties the data directory of {replica}",
-    Phase.ADDING: "adds the new member",
-    Phase.REJOINING: "waits until the new member is in sync and a voter",
-    Phase.RESTORING: "restores flag, update strategy and PodDisruptionBudget",
-    Phase.VERIFYING: "verifies the result",
-    Phase.HELD: "is on hold until somebody decides: {reason}",
-    Phase.ROLLING_BACK: "rolls back",
-    Phase.EXAMINING: "examines the data of each member",
-    Phase.PREPARING: "restores the data beside the old data",
-    Phase.STOPPING: "stops the clients and the members",
-    Phase.SWITCHING: "switches the data; from here on it cannot be rolled back",
-    Phase.STARTING: "starts the members, and then the clients",
-    Phase.ADDING_MEMBERS: "adds the members that have left, as learners",
-}
 WARNINGS = (Phase.HELD, Phase.ROLLING_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED, Outcome.ROLLED_BACK)
 _sending: set[asyncio.Task[None]] = set()
 
@@ -64,9 +45,9 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
     if target is None:
         return
     stage = ended or record.phase
-    text = (
-        f"ended: {stage.value.replace('_', ' ')}" if ended else PHASES.get(record.phase, record.phase.value)
-    ).format(
+    meaning = phases_of(record.recovery.action if record.recovery else "", record.phase).meanings.get(stage)
+    doing = (meaning and meaning.doing) or stage.value
+    text = (f"ended: {stage.value.replace('_', ' ')}" if ended else doing).format(
         replica=record.replica,
         node=record.node,
         member=record.member_id,

@@ -8,19 +8,17 @@ from dataclasses import dataclass
 from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
-from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.runs.phases import ADDITION, RESTORE
 from replace_etcd.toolbox import Toolbox
 
 STATES = {
-    Phase.STOPPING: "every volume still has its former data, and the members and their clients may be stopped",
-    Phase.ADDING_MEMBERS: "nothing is restored, and the pods of the members that have left may be kept stopped",
-    Phase.SWITCHING: "only some volumes may have been switched, and the clients are stopped",
-    Phase.STARTING: "every volume is switched, and the clients are stopped",
-    Phase.VERIFYING: "every volume is switched, and the clients are stopped until etcd is verified",
-    Phase.RESTORING: "every volume is switched, and the clients may still be stopped",
+    phase: each.unfinished
+    for phase, each in (*RESTORE.meanings.items(), *ADDITION.meanings.items())
+    if each.unfinished
 }
 """The state of the cluster by the furthest phase. Before these phases a recovery has stopped nothing."""
 

@@ -1,13 +1,20 @@
-"""Workflow ids of several admin clusters that share one Temporal, and perhaps one audit.
+"""Workflow types and ids, also of several admin clusters that share one Temporal, and perhaps one audit.
 
 User clusters in two admin clusters may have the same name, so the workflow ids of a named admin cluster include its
 name. The ids of an unnamed admin cluster do not, so it needs a Temporal namespace to itself.
 """
 
-from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+from replace_etcd.models import recovery
+from replace_etcd.models.request import ReplacementRequest
 
+REPLACEMENT_PREFIX = "replace-etcd."
+REPLACEMENT_TYPE = "ReplaceEtcdReplica"
 PLAN_PREFIX = "plan-etcd."
+
+
+def type_of(request: ReplacementRequest | recovery.RecoveryRequest) -> str:
+    """The type of the workflow that takes this request."""
+    return recovery.WORKFLOW_TYPE if isinstance(request, recovery.RecoveryRequest) else REPLACEMENT_TYPE
 
 
 def prefix_of(prefix: str, admin_cluster: str) -> str:
@@ -20,7 +27,7 @@ def prefix_of(prefix: str, admin_cluster: str) -> str:
 
 def belongs_to_another_admin_cluster(admin_cluster: str, workflow_id: str, user_cluster: str | None) -> bool:
     """Whether the workflow id belongs to a run in another admin cluster; false for a free-form id."""
-    if not workflow_id.startswith((REPLACEMENT_PREFIX, PLAN_PREFIX, RECOVERY_PREFIX)):
+    if not workflow_id.startswith((REPLACEMENT_PREFIX, PLAN_PREFIX, recovery.ID_PREFIX)):
         return False
     _, *names = workflow_id.split(".")
     named = names[0] if names[1:2] == [user_cluster] else ""

@@ -14,6 +14,7 @@ from temporalio.client import (
     WorkflowExecution,
     WorkflowExecutionDescription,
     WorkflowExecutionStatus,
+    WorkflowHandle,
     WorkflowHistoryEventFilterType,
 )
 from temporalio.service import RPCError, RPCStatusCode
@@ -21,8 +22,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.models import failed_replicas, recovery
 from replace_etcd.models.request import DNS_LABEL
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal.admin_clusters import PLAN_PREFIX
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX, REPLACEMENT_TYPE
+from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, REPLACEMENT_PREFIX, REPLACEMENT_TYPE
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.sdk_errors import in_words
 from replace_etcd.temporal.search_attributes import OUTCOME, USER_CLUSTER
@@ -156,19 +156,24 @@ async def search(
     return []
 
 
-async def request_of(client: Client, run: WorkflowExecution) -> dict[str, Any]:
-    """The input of a run; empty if it is no JSON object, is encrypted with another key, or was just deleted."""
+async def input_of(client: Client, run: WorkflowExecution | WorkflowHandle[Any, Any]) -> dict[str, Any]:
+    """The input of a run; empty if it is no JSON object."""
     events = client.get_workflow_handle(run.id, run_id=run.run_id).fetch_history_events(page_size=1)
+    payloads = (await anext(events)).workflow_execution_started_event_attributes.input.payloads
+    given = await client.data_converter.decode(payloads[:1])
+    return given[0] if given and isinstance(given[0], dict) else {}
+
+
+async def request_of(client: Client, run: WorkflowExecution | WorkflowHandle[Any, Any]) -> dict[str, Any]:
+    """Like `input_of`, but also empty if the input is encrypted with another key, or was just deleted."""
     try:
-        payloads = (await anext(events)).workflow_execution_started_event_attributes.input.payloads
-        given = await client.data_converter.decode(payloads[:1])
+        return await input_of(client, run)
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
         return {}
     except (CannotDecrypt, KeyError, RuntimeError, ValueError):  # the SDK's errors for an unreadable payload
         return {}
-    return given[0] if given and isinstance(given[0], dict) else {}
 
 
 def is_running(run: WorkflowExecution | None) -> bool:

@@ -49,8 +49,13 @@ from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.models.shown import is_known
 from replace_etcd.temporal import any_id
-from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, prefix_of
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX, REPLACEMENT_TYPE, type_of
+from replace_etcd.temporal.admin_clusters import (
+    PLAN_PREFIX,
+    REPLACEMENT_PREFIX,
+    REPLACEMENT_TYPE,
+    prefix_of,
+    type_of,
+)
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
 

@@ -15,7 +15,7 @@ from replace_etcd.models.request import Approval
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import SurveyResult
-from replace_etcd.temporal.failed_replicas import page
+from replace_etcd.runs.web_ui import page
 from replace_etcd.temporal.text_limits import DETAILS
 from tests.support.holds import waiting
 from tests.support.script import PLAN, TARGET, Script

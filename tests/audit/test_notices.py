@@ -18,8 +18,8 @@ from replace_etcd.audit.receivers import SEVERITIES, Receivers, pagerduty
 from replace_etcd.models.notice import Notice, WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import NoticeInput
+from replace_etcd.runs.answers import command
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.answer_commands import command
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.addresses import refused_address
 

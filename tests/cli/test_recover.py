@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.cli.procedures import PROCEDURES, Changes
+from replace_etcd.cli.questions import PROCEDURES
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress
+from replace_etcd.runs.phases import Changes
 from replace_etcd.temporal import replacements
 from tests.support.command_server import COMMAND, program
 from tests.support.local_mode import person

@@ -5,8 +5,8 @@ import pytest
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
+from replace_etcd.runs.web_ui import details
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.details import details
 from tests.support.holds import waiting
 from tests.support.scripted_recovery import asked, script_recovery
 from tests.support.waiting import until

@@ -11,13 +11,13 @@ from replace_etcd.api.authentication import APPROVERS, OPERATORS, Caller, requir
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services
 from replace_etcd.api.site.forms import validated
-from replace_etcd.api.site.shown_run import ShownRun
 from replace_etcd.api.tokens import Role
 from replace_etcd.models import recovery
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import Choice
+from replace_etcd.runs.answers import answers_of, command
+from replace_etcd.runs.view import RunView
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.answer_commands import answers_of, command
 
 
 @dataclass(frozen=True)
@@ -52,20 +52,20 @@ class Button:
     obstacle: str
 
 
-def buttons_of(run: ShownRun, caller: Caller) -> list[Button]:
+def buttons_of(run: RunView, caller: Caller) -> list[Button]:
     """The choices of the open question, and `abort` where it stops the run."""
     choices = {*run.progress.choices, *(["abort"] if _offers_abort(run, caller) else [])}
     return [_button(run, caller, choice) for choice in KINDS if choice in choices]
 
 
-def _offers_abort(run: ShownRun, caller: Caller) -> bool:
+def _offers_abort(run: RunView, caller: Caller) -> bool:
     if run.progress.waiting_for == "approval" and caller.has(*APPROVERS):
         return False  # this person declines
     is_too_late = run.is_irreversible or run.progress.phase in (Phase.HELD, Phase.ROLLING_BACK)
     return run.is_live and not (run.is_of_many or run.progress.outcome or is_too_late)
 
 
-def _button(run: ShownRun, caller: Caller, choice: str) -> Button:
+def _button(run: RunView, caller: Caller, choice: str) -> Button:
     kind = KINDS[choice]
     named = (
         run.found.workflow_id,

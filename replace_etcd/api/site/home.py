@@ -18,7 +18,6 @@ from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.api.site import render
-from replace_etcd.api.site.shown_run import QUESTIONS, state_of_question, title_of
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
@@ -27,6 +26,8 @@ from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.runs.answers import APPROVAL, question_of
+from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
 
 MOST_RUNNING = 1000
@@ -115,14 +116,14 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
         return Need(run.run_id, _title(run, services), "no worker answers", "bad")
     if progress.waiting_for is None:
         return None
-    state, tone = state_of_question(progress.waiting_for)
+    asked = question_of(progress.waiting_for)
     why = one_line(progress.reason) or (progress.diagnosis.summary if progress.diagnosis else "")
-    return Need(run.run_id, _title(run, services), state, tone, progress.waiting_since, why)
+    return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
 
 
 def _by_phase(run: WorkflowExecution, services: Services) -> Need:
-    state, tone = QUESTIONS["approval" if _phase(run) == Phase.WAITING_FOR_APPROVAL else "resolve"]
-    return Need(run.run_id, _title(run, services), state, tone)
+    asked = question_of(APPROVAL if _phase(run) == Phase.WAITING_FOR_APPROVAL else "resolve")
+    return Need(run.run_id, _title(run, services), asked.state, asked.tone)
 
 
 def _may_wait(run: WorkflowExecution) -> bool:

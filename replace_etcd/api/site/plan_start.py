@@ -15,11 +15,11 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.idempotent_start import Key
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services
-from replace_etcd.api.site.shown_run import ShownRun
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
+from replace_etcd.runs.view import RunView
 from replace_etcd.temporal.announcements import start_command
 
 
@@ -36,7 +36,7 @@ class Offer:
         return self.latest is None or self.latest.outcome not in (None, Outcome.REPLACED, Outcome.RECOVERED)
 
 
-async def offer_of(services: Services, plan: ShownRun) -> Offer | None:
+async def offer_of(services: Services, plan: RunView) -> Offer | None:
     """The offer on the page of a replacement's plan that has passed its checks; None for any other run."""
     request, view = _request_of(plan), plan.view
     if request is None:
@@ -54,7 +54,7 @@ async def offer_of(services: Services, plan: ShownRun) -> Offer | None:
         return Offer(command)
 
 
-async def start(services: Services, plan: ShownRun, caller: Caller, after: str) -> str:
+async def start(services: Services, plan: RunView, caller: Caller, after: str) -> str:
     """Start the replacement, and return its run id. `after` is the id of the latest run that the page has shown."""
     request = _request_of(plan)
     if request is None:
@@ -65,7 +65,7 @@ async def start(services: Services, plan: ShownRun, caller: Caller, after: str) 
     return (await idempotent_start.start(services.of(plan.view.admin_cluster), request, caller, key)).run_id
 
 
-def _request_of(plan: ShownRun) -> ReplacementRequest | None:
+def _request_of(plan: RunView) -> ReplacementRequest | None:
     target = plan.plan.target if plan.plan else None
     if plan.view.outcome is not Outcome.PLANNED or target is None or not plan.request:
         return None

@@ -15,7 +15,6 @@ from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.site import buttons, plan_start
 from replace_etcd.api.site.forms import SessionForm
 from replace_etcd.api.site.render import page, redirect
-from replace_etcd.api.site.shown_run import show
 from replace_etcd.api.tokens import Role
 from replace_etcd.models.shown_question import question_id
 
@@ -51,7 +50,7 @@ async def start(
     if after and not lookup.UUID.fullmatch(after):
         raise Problem(422, "invalid-input", "after: is not the id of a run")
     try:
-        started = await plan_start.start(services, await show(services, id), caller, after)
+        started = await plan_start.start(services, await lookup.show(services, id), caller, after)
     except Problem as problem:
         return await _page(request, services, caller, id, problem=problem)
     return redirect(request, f"/replacements/{started}")
@@ -67,7 +66,7 @@ async def _page(
     comment: str = "",
 ) -> Response:
     try:
-        run = await show(services, name)
+        run = await lookup.show(services, name)
     except Problem as outage:
         raise problem or outage from None  # what became of an answer matters more
     return page(

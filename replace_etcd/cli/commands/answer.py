@@ -17,20 +17,13 @@ from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.cli.render.text import new_console, print_text
 from replace_etcd.models import Input, recovery
-from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
+from replace_etcd.models.request import NodeDown, SignedReason
+from replace_etcd.runs.answers import ARGUMENTS, command, user_cluster_of
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.answer_commands import command, user_cluster_of
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
 
-ARGUMENTS: dict[str, type[Input]] = {
-    "approve": Approval,
-    "decline": Approval,
-    "resolve": Resolution,
-    "abort": SignedReason,
-    "confirm_node_down": NodeDown,
-}
 SLOW_DETACH = (
     "a network volume leaves the node only after six minutes, unless the node has the taint"
     " node.kubernetes.io/out-of-service; a replacement that waits for its volume shows the command"
@@ -201,6 +194,7 @@ async def _answer_and_attend(
     session: Session, described: WorkflowExecutionDescription, update: str, argument: Input
 ) -> int:
     """Answer a suspended local run, and attend it to its end, since no other worker would act on the answer."""
+    attend.require_known_phase(described)
     narrator = Narrator(new_console())
     root = await attend.root_of(session.client, described)
     attendant = attend.Attendant(session, root, narrator, by=login_name() or session.owner)

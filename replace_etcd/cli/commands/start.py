@@ -29,7 +29,6 @@ from replace_etcd.cli import (
     connection,
     invocation,
     options,
-    questions,
     requests,
     same_cluster,
     terminal,
@@ -38,7 +37,6 @@ from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
 from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.options import Text
-from replace_etcd.cli.procedures import Changes
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
@@ -59,9 +57,9 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress
+from replace_etcd.runs.answers import APPROVAL, user_cluster_of
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.answer_commands import user_cluster_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 if TYPE_CHECKING:
@@ -295,7 +293,7 @@ async def follow_on_shared_worker(
     """Follow the run to its end and return the exit code. An `approver` answers the question for approval."""
 
     async def approve(progress: Progress, view: ProgressView) -> None:
-        if approver and progress.waiting_for == questions.APPROVAL:
+        if approver and progress.waiting_for == APPROVAL:
             await approver.answer(await run.describe(), progress, view)
 
     narrator = Narrator(show.console)
@@ -394,11 +392,11 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
             f"{found.id} is already running in another command of yours; follow it with:\n  replace-etcd watch {name}",
             Exit.REFUSED,
         )
+    attend.require_known_phase(found)
     if differing := await _differences(client, found, request):
-        can_roll_back = attend.standing_of(found).changes is not Changes.IRREVERSIBLE
         raise CliError(
             f"an unfinished run was started with other options: {', '.join(differing)}\n"
-            + attend.how_to_go_on(found, can_roll_back=can_roll_back),
+            + attend.how_to_go_on(found),
             Exit.REFUSED,
         )
     root = await attend.root_of(client, found)
@@ -410,10 +408,7 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
 
 async def _differences(client: Client, run: attend.Run, request: Request) -> list[str]:
     """The fields that the request sets to other values than the run has, so that continuing would ignore them."""
-    events = client.get_workflow_handle(run.id, run_id=run.run_id).fetch_history_events(page_size=1)
-    payloads = (await anext(events)).workflow_execution_started_event_attributes.input.payloads
-    (submitted,) = await client.data_converter.decode(payloads[:1])
-    has = type(request).model_validate(submitted).model_dump()
+    has = type(request).model_validate(await any_id.input_of(client, run)).model_dump()
     if replica := run.typed_search_attributes.get(FAILED_REPLICA):
         has |= {"failed_replica": replica, "stateful_set": replica.rpartition("-")[0]}
     wanted = request.model_dump(include=request.model_fields_set - ONLY_FOR_THE_AUDIT)

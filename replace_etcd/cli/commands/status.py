@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
+from temporalio.client import WorkflowExecutionStatus
 
 from replace_etcd.cli import attend, completion, connection, options
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import follow_to_exit_code, report_ending
-from replace_etcd.cli.procedures import Changes
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator
-from replace_etcd.cli.render.replacements import print_ending, print_heading, print_progress, print_steps
+from replace_etcd.cli.render.replacements import print_status
 from replace_etcd.cli.render.text import new_console
-from replace_etcd.models.phase import Phase
-from replace_etcd.temporal import replacements, search_attributes
+from replace_etcd.runs.view import FoundRun, read_run
+from replace_etcd.temporal import replacements
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
 
@@ -34,7 +33,7 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
         described = await connection.describe(client, name)
         run = replacements.handle(client, described.id, described.run_id)
         if session and attend.is_suspended(session, described):
-            raise CliError(_suspension(described), Exit.INCOMPLETE)
+            raise CliError(attend.suspension(described), Exit.INCOMPLETE)
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
         narrator = Narrator(new_console(stderr=as_json), began=described.start_time)
@@ -49,65 +48,23 @@ async def status(*, name: Name, as_json: options.AsJson = False) -> int:
     """Show the state of a replacement or a recovery, or its outcome if it has ended; exit code 0 in both cases."""
     async with connection.connect_without_worker() as (client, session):
         described = await connection.describe(client, name)
-        run = replacements.handle(client, described.id, described.run_id)
-        if session and attend.is_suspended(session, described):
-            _print_suspended(described, as_json=as_json)
-        elif described.status is WorkflowExecutionStatus.RUNNING:
-            await _print_running(client, described, run, as_json=as_json)
-        else:
-            _print_ended(described, await replacements.ending(run), as_json=as_json)
-    return Exit.OK
-
-
-def _suspension(described: WorkflowExecutionDescription) -> str:
-    phase = described.typed_search_attributes.get(search_attributes.PHASE)
-    if phase not in (None, *Phase):
-        return f"{described.id} is suspended in the phase {phase}: continue it with the newer release that started it"
-    standing = attend.standing_of(described)
-    commands = attend.how_to_go_on(described, can_roll_back=standing.changes is not Changes.IRREVERSIBLE)
-    return f"{standing.words}\n{commands}"
-
-
-def _print_suspended(described: WorkflowExecutionDescription, *, as_json: bool) -> None:
-    """Print only what Temporal has stored: a worker that answered a query would also advance the run."""
-    phase = described.typed_search_attributes.get(search_attributes.PHASE)
-    if as_json:
-        json_output.print_json(json_output.running_run(described, None, phase, None, has_worker=False))
-        print_message(_suspension(described))
-        return
-    console = new_console()
-    print_heading(console, described)
-    console.print(f"phase: {phase or 'not started'}", markup=False)
-    console.print(_suspension(described), markup=False)
-
-
-def _print_ended(
-    described: WorkflowExecutionDescription, ending: replacements.Ending, *, as_json: bool
-) -> None:
-    if as_json:
-        json_output.print_json(json_output.ended_run(described.id, described.run_id, ending))
-        return
-    console = new_console()
-    print_heading(console, described)
-    print_steps(console, ending.result.steps if ending.result else [])
-    print_ending(console, ending)
-    report_ending(ending)
-
-
-async def _print_running(
-    client: Client, described: WorkflowExecutionDescription, run: replacements.Handle, *, as_json: bool
-) -> None:
-    has_worker = await connection.warn_without_worker(client, described.task_queue)
-    progress, attempt = await replacements.progress_and_attempt(run) if has_worker else (None, None)
-    phase = described.typed_search_attributes.get(search_attributes.PHASE)
-    if as_json:
-        json_output.print_json(
-            json_output.running_run(described, progress, phase, attempt, has_worker=has_worker)
+        found = FoundRun(described.id, described.run_id, described, None)
+        # A worker that answered a query of a suspended run would also advance that run.
+        suspension = (
+            attend.suspension(described) if session and attend.is_suspended(session, described) else ""
         )
-        return
-    console = new_console()
-    print_heading(console, described)
-    if progress is None:
-        console.print(f"phase: {phase or 'not started'}; only a worker can list the steps", markup=False)
+        has_worker = (
+            found.is_running
+            and not suspension
+            and await connection.warn_without_worker(client, described.task_queue)
+        )
+        run = await read_run(client, found, has_worker=has_worker)
+    if as_json:
+        json_output.print_json(json_output.status(run, has_worker=has_worker))
+        if suspension:
+            print_message(suspension)
     else:
-        print_progress(console, described.id, progress, attempt, workflow_type=described.workflow_type)
+        print_status(run, described, suspension)
+        if run.ending:
+            report_ending(run.ending)
+    return Exit.OK

@@ -6,13 +6,13 @@ import json
 from dataclasses import asdict
 from typing import Any
 
-from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescription, WorkflowExecutionStatus
+from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
 
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.plan import Check
-from replace_etcd.models.result import Progress
-from replace_etcd.temporal.replacements import AttemptStatus, Ending
+from replace_etcd.runs.view import RunView
+from replace_etcd.temporal.replacements import Ending
 from replace_etcd.temporal.search_attributes import (
     FAILED_REPLICA,
     INCIDENT,
@@ -46,27 +46,21 @@ def ended_run(workflow_id: str, run_id: str | None, ending: Ending) -> dict[str,
     }
 
 
-def running_run(
-    described: WorkflowExecutionDescription,
-    progress: Progress | None,
-    phase: str | None,
-    attempt: AttemptStatus | None,
-    *,
-    has_worker: bool,
-) -> dict[str, Any]:
-    """The document for a running replacement; without `progress`, only the phase is known."""
+def status(run: RunView, *, has_worker: bool) -> dict[str, Any]:
+    """The document of `status`; of a running run for which no worker answers, only the phase is known."""
+    if run.ending:
+        return ended_run(run.found.workflow_id, run.found.run_id, run.ending)
     state: dict[str, Any] = (
-        progress.model_dump(mode="json", exclude={"overview"}) if progress else {"phase": phase}
+        run.progress.model_dump(mode="json", exclude={"overview"}) if run.is_live else {"phase": run.phase}
     )
-    if attempt is not None:
-        heard_at = attempt.heard_at.isoformat() if attempt.heard_at else None
-        state["attempt"] = {**asdict(attempt), "heard_at": heard_at}
+    if attempt := run.attempt:
+        state["attempt"] = {**asdict(attempt), "heard_at": attempt.heard_at and attempt.heard_at.isoformat()}
     return {
-        "workflow_id": described.id,
-        "run_id": described.run_id,
+        "workflow_id": run.found.workflow_id,
+        "run_id": run.found.run_id,
         "running": True,
         "worker": has_worker,
-        "started_at": described.start_time.isoformat(),
+        "started_at": run.view.started_at.isoformat(),
         **state,
     }
 

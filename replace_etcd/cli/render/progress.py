@@ -32,10 +32,12 @@ from replace_etcd.cli.render.text import (
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failed_replicas import ID_PREFIX
 from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as FLEET_TYPE
-from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import news_of_step
+from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.temporal.answer_commands import answers_of, command, is_recovery
+from replace_etcd.runs.answers import answers_of, command, is_recovery, question_of
+from replace_etcd.runs.phases import phases_of
 from replace_etcd.temporal.replacements import AttemptStatus
 
 LONG_STEP_SECONDS = 5.0
@@ -44,25 +46,9 @@ OVERDUE_HEARTBEAT_SECONDS = 6.0
 """A heartbeat older than this is shown as overdue; three times the heartbeat interval."""
 LONGEST_ERROR = 100
 """The error of a finished step is shortened to this many characters."""
-WAITS = {
-    "approval": "waits for approval",
-    "resolve": "held, waits for a decision",
-    "node": "waits for its node",
-}
-NO_LONGER_WAITS = {
-    "approval": "no longer waits for approval",
-    "resolve": "no longer held",
-    "node": "no longer waits for its node",
-}
 WIDE_TERMINAL = 110
 """From this width on, a terminal shows the steps in columns, with their durations."""
 ReplicaProgress = tuple[Progress, AttemptStatus | None]
-PHASES = (Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING, *PAST_THE_REMOVAL)
-RECOVERY_PHASES = (
-    *(Phase.PREFLIGHT, Phase.EXAMINING, Phase.PREPARING, Phase.STOPPING),
-    *(Phase.SWITCHING, Phase.STARTING, Phase.VERIFYING, Phase.RESTORING),
-)
-ADDITION_PHASES = (Phase.PREFLIGHT, Phase.EXAMINING, Phase.ADDING_MEMBERS)
 
 
 class Narrator:
@@ -107,6 +93,8 @@ class ProgressView:
         self._narrator = narrator
         self._workflow_id, self._workflow_type = workflow_id, workflow_type
         self.is_of_fleet = workflow_type == FLEET_TYPE if workflow_type else workflow_id.startswith(ID_PREFIX)
+        self.action: str = Action.RESTORE if is_recovery(workflow_id, workflow_type) else ""
+        """The action of a recovery, which selects its phases; empty for a replacement."""
         self._verbose = verbose
         self._now = now
         self._progress: Progress | None = None
@@ -212,7 +200,7 @@ class ProgressView:
         if asked is None:
             return
         if (asked.waiting_for, asked.deadline) != (progress.waiting_for, progress.deadline):
-            self._narrator.say(f"{about}{NO_LONGER_WAITS.get(asked.waiting_for or '', 'no longer waits')}")
+            self._narrator.say(f"{about}{question_of(asked.waiting_for or '').no_longer_waits}")
             return
         if "confirm_node_down" in set(asked.choices) - set(progress.choices):
             self._narrator.say(f"{about}the node is confirmed to be off")
@@ -230,12 +218,8 @@ class ProgressView:
         if progress is None:
             return Text("")
         if not self.is_of_fleet:
-            phases = RECOVERY_PHASES if is_recovery(self._workflow_id, self._workflow_type) else PHASES
-            is_adding = progress.phase is Phase.ADDING_MEMBERS
-            return Group(
-                self._spinning(self._activity_line(progress, self._attempt)),
-                _one_row(phase_line(progress, ADDITION_PHASES if is_adding else phases)),
-            )
+            phases = phase_line(progress, phases_of(self.action, progress.phase).order)
+            return Group(self._spinning(self._activity_line(progress, self._attempt)), _one_row(phases))
         running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
         is_planning = progress.phase is Phase.PREFLIGHT
         state = _waiting(progress) or ("makes a plan for each replica" if is_planning else running)
@@ -329,7 +313,7 @@ def print_question(
         print_line(console, f"  {command(choice, workflow_id, workflow_type)}", "bold")
 
 
-def phase_line(progress: Progress, phases: tuple[Phase, ...] = PHASES) -> Text:
+def phase_line(progress: Progress, phases: tuple[Phase, ...]) -> Text:
     """A line with all phases: finished phases green, the current phase bold, a red bar at the point of no return."""
     line = Text("  ")
     if progress.phase not in phases:
@@ -357,5 +341,4 @@ def _activity(progress: Progress) -> str:
 
 
 def _waiting(progress: Progress) -> str:
-    name = progress.waiting_for or ""
-    return WAITS.get(name, f"waits for {name}" if name else "")
+    return question_of(progress.waiting_for).waits if progress.waiting_for else ""

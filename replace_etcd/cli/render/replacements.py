@@ -24,10 +24,11 @@ from replace_etcd.models.janitor import Restored
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
 from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
-from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step, one_line
-from replace_etcd.temporal.answer_commands import user_cluster_of
-from replace_etcd.temporal.details import refusal
-from replace_etcd.temporal.replacements import AttemptStatus, Ending, Handle
+from replace_etcd.models.result import Outcome, ReplacementResult, Step, one_line
+from replace_etcd.runs.answers import user_cluster_of
+from replace_etcd.runs.view import RunView
+from replace_etcd.runs.web_ui import refusal
+from replace_etcd.temporal.replacements import Ending, Handle
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE, USER_CLUSTER
 
 NOT_WRAPPED = 300
@@ -68,32 +69,27 @@ def _state(run: WorkflowExecution) -> str:
     return f"{state} (running)" if run.close_time is None else state
 
 
-def print_heading(console: Console, described: WorkflowExecutionDescription) -> None:
-    """Print the ids and the duration of a run."""
-    until = described.close_time or datetime.now(UTC)
-    seconds = (until - described.start_time).total_seconds()
+def print_status(run: RunView, described: WorkflowExecutionDescription, suspension: str) -> None:
+    """Print a run once: its steps, and how it has ended, or its current step and the decision that it waits for."""
+    console, progress, now = new_console(), run.progress, datetime.now(UTC)
+    seconds = ((described.close_time or now) - described.start_time).total_seconds()
     state = "ran" if described.close_time else "has been running"
     console.print(f"{described.id} (run {described.run_id}) {state} for {seconds:.1f} s", markup=False)
-
-
-def print_progress(
-    console: Console,
-    workflow_id: str,
-    progress: Progress,
-    attempt: AttemptStatus | None,
-    *,
-    verbose: bool = False,
-    workflow_type: str = "",
-) -> None:
-    """Print the phase, the finished steps, the current step, and any decision that the run waits for."""
-    console.print(f"phase: {progress.phase.value}", markup=False)
+    if not run.ending:
+        limit = "" if run.is_live or suspension else "; only a worker can list the steps"
+        console.print(f"phase: {run.phase or 'not started'}{limit}", markup=False)
     print_steps(console, progress.steps)
     if progress.current:
-        since = progress.current_since or datetime.now(UTC)
-        seconds = (datetime.now(UTC) - since).total_seconds()
-        console.print(f"now: {progress.current} for {seconds:.1f} s{attempt_note(attempt)}", soft_wrap=True)
-    print_plan_to_approve(console, progress, verbose=verbose)
-    print_question(console, workflow_id, progress, workflow_type=workflow_type)
+        seconds = (now - (progress.current_since or now)).total_seconds()
+        console.print(
+            f"now: {progress.current} for {seconds:.1f} s{attempt_note(run.attempt)}", soft_wrap=True
+        )
+    print_plan_to_approve(console, progress)
+    print_question(console, described.id, progress, workflow_type=described.workflow_type)
+    if suspension:
+        console.print(suspension, markup=False)
+    if run.ending:
+        print_ending(console, run.ending)
 
 
 def print_steps(console: Console, steps: Sequence[Step]) -> None:

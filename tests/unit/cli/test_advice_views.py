@@ -16,7 +16,7 @@ from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, one_line
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.temporal.details import details, held
+from replace_etcd.runs.web_ui import details, held
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 COMMANDS = [

@@ -21,7 +21,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, TAKE_SNAPSHOT, Check, DrainedPod, Resume, Verdict
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.temporal.details import refusal
+from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
 from tests.support.script import PLAN, TARGET
 

@@ -8,7 +8,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, Step
-from replace_etcd.temporal.details import details
+from replace_etcd.runs.web_ui import details
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 ID = "replace-etcd.user-cluster-1"

@@ -1,15 +1,39 @@
-"""The commands with which an operator answers a waiting replacement, as the Web UI and the command line show them."""
+"""The questions that a run asks, and the commands with which an operator answers them. No I/O."""
 
-import json
 import re
 import shlex
 from dataclasses import dataclass, replace
 
-from replace_etcd.models import recovery
-from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
+from replace_etcd.models import Input, recovery
+from replace_etcd.models.request import DNS_LABEL, Approval, NodeDown, Resolution, SignedReason
+from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX
 
-REPLACEMENT_PREFIX = "replace-etcd."
-REPLACEMENT_TYPE = "ReplaceEtcdReplica"
+
+@dataclass(frozen=True)
+class Question:
+    """The words for a run that waits for a person."""
+
+    waits: str
+    no_longer_waits: str
+    state: str
+    """The state on a page; `tone` is its CSS class."""
+    tone: str = "bad"
+
+
+APPROVAL = "approval"
+_QUESTIONS = {
+    APPROVAL: Question("waits for approval", "no longer waits for approval", "waiting for approval", "mild"),
+    "resolve": Question("held, waits for a decision", "no longer held", "held"),
+    "node": Question("waits for its node", "no longer waits for its node", "waiting for its node"),
+}
+
+
+def question_of(waiting_for: str) -> Question:
+    """The question that `Progress.waiting_for` names, which may be a newer worker's."""
+    unknown = Question(
+        f"waits for {waiting_for}", "no longer waits", f"waiting for {waiting_for.replace('_', ' ')}"
+    )
+    return _QUESTIONS.get(waiting_for, unknown)
 
 
 @dataclass(frozen=True)
@@ -22,6 +46,14 @@ class AnswerCommand:
     argument: dict[str, str]
 
 
+ARGUMENTS: dict[str, type[Input]] = {
+    "approve": Approval,
+    "decline": Approval,
+    "resolve": Resolution,
+    "abort": SignedReason,
+    "confirm_node_down": NodeDown,
+}
+"""The argument of each update."""
 _SIGNED = {"by": "YOU", "reason": "WHY"}
 ANSWERS = {
     "approve": AnswerCommand("carry out this plan", "approve {}", "approve", {"approver": "YOU"}),
@@ -66,11 +98,6 @@ RECOVERY_ANSWERS = ANSWERS | {
 }
 
 
-def type_of(request: ReplacementRequest | recovery.RecoveryRequest) -> str:
-    """The type of the workflow that takes this request."""
-    return recovery.WORKFLOW_TYPE if isinstance(request, recovery.RecoveryRequest) else REPLACEMENT_TYPE
-
-
 def is_recovery(workflow_id: str, workflow_type: str = "") -> bool:
     """Whether a run is a recovery. A run may have any id, so the id counts only if the type is not known."""
     if workflow_type:
@@ -97,19 +124,3 @@ def command(choice: str, workflow_id: str, workflow_type: str = "") -> str:
     """The `replace-etcd` command that gives this answer."""
     answer = answers_of(workflow_id, workflow_type)[choice]
     return f"replace-etcd {answer.command.format(user_cluster_of(workflow_id))}"
-
-
-def temporal_command(choice: str, workflow_id: str, workflow_type: str = "") -> str:
-    """The `temporal` CLI command that gives this answer."""
-    answer = answers_of(workflow_id, workflow_type)[choice]
-    return (
-        f"temporal workflow update execute \\\n"
-        f"  --workflow-id {shlex.quote(workflow_id)} \\\n"
-        f"  --name {answer.update} --input '{json.dumps(answer.argument)}'"
-    )
-
-
-def in_web_ui(answer: AnswerCommand) -> str:
-    """How to give this answer in Temporal's Web UI, in Markdown."""
-    where = "On this page: *More Actions*, then *Send an Update* or *Send a Signal*"
-    return f"{where}, with the name `{answer.update}` and the data `{json.dumps(answer.argument)}`"

@@ -2,6 +2,8 @@
 
 import json
 import re
+import shlex
+from collections.abc import Sequence
 from functools import lru_cache
 
 from pydantic import BaseModel, ValidationError
@@ -9,6 +11,7 @@ from pydantic import BaseModel, ValidationError
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.failed_replicas import FailedReplica, in_words
 from replace_etcd.models.invalid import problems
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
@@ -17,16 +20,16 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.temporal.answer_commands import answers_of, command, in_web_ui, temporal_command, type_of
+from replace_etcd.runs.answers import ANSWERS, AnswerCommand, answers_of, command, question_of
+from replace_etcd.temporal.admin_clusters import type_of
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
 
-WAITS = {
-    "approval": "Waits for approval",
-    "resolve": "Held: a person has to decide",
-    "node": "Waits for its node",
-}
+MOST_ROWS = 60
+"""The server refuses a page of more than 20,000 bytes."""
+LONGEST_REASON = 120
+HELD = "Held: a person has to decide"
 EDIT_STAYS = "the StatefulSet keeps --initial-cluster-state=existing and OnDelete"
 _CODE = re.compile(r"`([^`]+)`|(--\w[\w-]*(?:=[\w.:/-]+)?|\{[^`]*\}|\w+://[^\s`,;)]+|www\.[^\s`,;)]+)")
 _MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
@@ -96,8 +99,9 @@ def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
 
 def _question(workflow_id: str, workflow_type: str, progress: Progress) -> list[str]:
     """Render the pending question, and the commands for each possible answer."""
-    waits = WAITS.get(progress.waiting_for or "", f"Waits for {progress.waiting_for}")
-    lines = [f"**{waits}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
+    waits = question_of(progress.waiting_for or "").waits
+    heading = HELD if progress.waiting_for == "resolve" else f"{waits[0].upper()}{waits[1:]}"
+    lines = [f"**{heading}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
     if progress.reason:
         for line in progress.reason.splitlines():
             quoted = _block([line]) if is_command(line) else [f"{_as_code(line)}  "]
@@ -109,6 +113,22 @@ def _question(workflow_id: str, workflow_type: str, progress: Progress) -> list[
         lines += [f"**{choice}**: {answer.meaning}", "", *_block("\n".join(commands).splitlines()), ""]
         lines += [in_web_ui(answer), ""]
     return lines
+
+
+def temporal_command(choice: str, workflow_id: str, workflow_type: str = "") -> str:
+    """The `temporal` CLI command that gives this answer."""
+    answer = answers_of(workflow_id, workflow_type)[choice]
+    return (
+        f"temporal workflow update execute \\\n"
+        f"  --workflow-id {shlex.quote(workflow_id)} \\\n"
+        f"  --name {answer.update} --input '{json.dumps(answer.argument)}'"
+    )
+
+
+def in_web_ui(answer: AnswerCommand) -> str:
+    """How to give this answer in Temporal's Web UI, in Markdown."""
+    where = "On this page: *More Actions*, then *Send an Update* or *Send a Signal*"
+    return f"{where}, with the name `{answer.update}` and the data `{json.dumps(answer.argument)}`"
 
 
 def _checklist(progress: Progress) -> list[str]:
@@ -176,6 +196,36 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
     if current:
         lines.append(f"- … **{current.replace('_', ' ')}**")
     return "\n".join(lines)
+
+
+def page(
+    workflow_id: str, replicas: Sequence[FailedReplica], *, reason: str = "", choices: Sequence[str] = ()
+) -> str:
+    """Render the page of `ReplaceFailedReplicas`: its question, then the replicas in their order of replacement."""
+    lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", ""]
+    if reason:
+        lines += [reason, ""]
+    for choice in choices:
+        lines += [
+            f"**{choice}**: {ANSWERS[choice].meaning}",
+            "",
+            "```",
+            command(choice, workflow_id),
+            "```",
+            in_web_ui(ANSWERS[choice]),
+            "",
+        ]
+    lines += ["| user cluster | replica | node | state | |", "|---|---|---|---|---|"]
+    lines += [_row(each) for each in replicas[:MOST_ROWS]]
+    if (more := len(replicas) - MOST_ROWS) > 0:
+        lines += ["", f"and {more} more; the query `replicas` lists all of them"]
+    return "\n".join(lines)
+
+
+def _row(one: FailedReplica) -> str:
+    state = one.state.replace("_", " ")
+    reason = one.reason[:LONGEST_REASON].replace("|", "/").replace("\n", " ")
+    return f"| {one.user_cluster} | {one.replica} | {one.node} | {state} | {reason} |"
 
 
 def refusal(plan: Plan) -> str:

@@ -1,0 +1,187 @@
+"""One table for each procedure: the order of its phases, and what each phase means for the cluster. No I/O."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+
+from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+from replace_etcd.models.recovery import Action
+from replace_etcd.models.result import Progress
+
+
+class Changes(Enum):
+    """What a run has done to the cluster."""
+
+    NONE = auto()
+    REVERSIBLE = auto()
+    IRREVERSIBLE = auto()
+
+
+@dataclass(frozen=True)
+class Standing:
+    """The state of the cluster while a run is suspended."""
+
+    changes: Changes
+    words: str
+
+
+@dataclass(frozen=True)
+class Meaning:
+    """What one phase means."""
+
+    doing: str
+    """What the run does, for a Kubernetes Event; a template with `replica`, `node`, `member` and `reason`."""
+    standing: Standing
+    unfinished: str = ""
+    """What a recovery leaves if this is its furthest phase; empty as long as it has stopped nothing."""
+
+
+@dataclass(frozen=True)
+class Phases:
+    """The phases of one procedure."""
+
+    order: tuple[Phase, ...]
+    """The forward sequence, without waits, holds and the rollback."""
+    meanings: Mapping[str, Meaning]
+    asking_about_node: Standing
+    """The state during a hold that can still be aborted, because it only asks about a lost node."""
+
+    def standing(self, phase: str | None, progress: Progress | None) -> Standing:
+        """The state of the cluster, from the phase that Temporal has stored and from the last known progress."""
+        if phase == Phase.HELD and progress is not None and "abort" in progress.choices:
+            return self.asking_about_node
+        if meaning := self.meanings.get(phase or Phase.PREFLIGHT):
+            return meaning.standing
+        return _irreversible(f"the run is in the phase {phase}, which this release does not know")
+
+
+def _reversible(words: str) -> Standing:
+    return Standing(Changes.REVERSIBLE, words)
+
+
+def _irreversible(words: str) -> Standing:
+    return Standing(Changes.IRREVERSIBLE, words)
+
+
+UNCHANGED = Standing(Changes.NONE, "this run has changed nothing")
+_ON_HOLD, _NO_WAY_BACK = (
+    "is on hold until somebody decides: {reason}",
+    "from here on it cannot be rolled back",
+)
+
+_NOT_REMOVED = _reversible(
+    "the failed member is not removed yet, and its data is untouched. The StatefulSet may be edited, the"
+    " PodDisruptionBudget replaced and the node cordoned; all of that can be rolled back"
+)
+_LACKS_VOTER = "removed, which cannot be rolled back. etcd lacks one voter until the replacement is finished"
+_REMOVED = _irreversible(f"the failed member is {_LACKS_VOTER}")
+_REJOINED = _irreversible(
+    "the new member is a voter; the StatefulSet and the PodDisruptionBudget may not be restored yet"
+)
+REPLACEMENT = Phases(
+    order=(Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING, *PAST_THE_REMOVAL),
+    meanings={
+        Phase.PREFLIGHT: Meaning("", UNCHANGED),
+        Phase.WAITING_FOR_APPROVAL: Meaning("", UNCHANGED),
+        Phase.WAITING_FOR_NODE: Meaning(
+            "waits for {node}, which another replacement has locked", _NOT_REMOVED
+        ),
+        Phase.PROTECTING: Meaning("has started: member {member}, on {node}", _NOT_REMOVED),
+        Phase.DRAINING: Meaning("evicts {replica} from {node}", _NOT_REMOVED),
+        Phase.SNAPSHOTTING: Meaning("takes a snapshot of a survivor", _NOT_REMOVED),
+        Phase.REMOVING: Meaning(
+            f"removes member {{member}}; {_NO_WAY_BACK}",
+            _irreversible(f"the failed member may be {_LACKS_VOTER}"),
+        ),
+        Phase.CLEANING: Meaning("empties the data directory of {replica}", _REMOVED),
+        Phase.ADDING: Meaning("adds the new member", _REMOVED),
+        Phase.REJOINING: Meaning("waits until the new member is in sync and a voter", _REMOVED),
+        Phase.RESTORING: Meaning("restores flag, update strategy and PodDisruptionBudget", _REJOINED),
+        Phase.VERIFYING: Meaning("verifies the result", _REJOINED),
+        Phase.DONE: Meaning("", _REJOINED),
+        Phase.HELD: Meaning(_ON_HOLD, _irreversible("the run is on hold, and waits for a decision")),
+        Phase.ROLLING_BACK: Meaning(
+            "rolls back", _reversible("the failed member is not removed, and a rollback is half done")
+        ),
+    },
+    asking_about_node=_NOT_REMOVED,
+)
+
+_EXAMINED = Standing(
+    Changes.NONE, "this run has changed neither etcd nor its data; its record and its Pods may exist"
+)
+_PREPARED = _reversible("no member or client is stopped, and the data that the members use is untouched")
+_SWITCHED = "every volume has been switched, which cannot be rolled back"
+_STARTED = _irreversible(f"{_SWITCHED}; the members are started, but the clients may not be")
+_EXAMINATION = (Phase.PREFLIGHT, Phase.EXAMINING)
+_SWITCH = (Phase.STOPPING, Phase.SWITCHING, Phase.STARTING)
+RESTORE = Phases(
+    order=(*_EXAMINATION, Phase.PREPARING, *_SWITCH, Phase.VERIFYING, Phase.RESTORING),
+    meanings={
+        Phase.PREFLIGHT: Meaning("", UNCHANGED),
+        Phase.EXAMINING: Meaning("examines the data of each member", _EXAMINED),
+        Phase.WAITING_FOR_APPROVAL: Meaning("", _EXAMINED),
+        Phase.PREPARING: Meaning("restores the data beside the old data", _PREPARED),
+        Phase.STOPPING: Meaning(
+            "stops the clients and the members",
+            _reversible("the clients and the members may be stopped; the members' data is untouched"),
+            "every volume still has its former data, and the members and their clients may be stopped",
+        ),
+        Phase.SWITCHING: Meaning(
+            f"switches the data; {_NO_WAY_BACK}",
+            _irreversible(
+                "the clients are stopped, and only some volumes may have been switched; do not scale etcd up yourself"
+            ),
+            "only some volumes may have been switched, and the clients are stopped",
+        ),
+        Phase.STARTING: Meaning(
+            "starts the members, and then the clients",
+            _irreversible(f"{_SWITCHED}; the members may not run yet, and the clients are stopped"),
+            "every volume is switched, and the clients are stopped",
+        ),
+        Phase.VERIFYING: Meaning(
+            "verifies the result",
+            _irreversible(f"{_SWITCHED}; the members are started, and the clients are stopped"),
+            "every volume is switched, and the clients are stopped until etcd is verified",
+        ),
+        Phase.RESTORING: Meaning(
+            "starts the clients", _STARTED, "every volume is switched, and the clients may still be stopped"
+        ),
+        Phase.DONE: Meaning("", _STARTED),
+        Phase.HELD: Meaning(
+            _ON_HOLD, _irreversible("the run waits for a decision; the clients may be stopped")
+        ),
+        Phase.ROLLING_BACK: Meaning(
+            "rolls back",
+            _reversible(
+                "a rollback is half done: clients and members may be stopped; their data is untouched"
+            ),
+        ),
+    },
+    asking_about_node=_EXAMINED,
+)
+UNDO = replace(RESTORE, order=(*_EXAMINATION, *_SWITCH, Phase.RESTORING))
+DELETION = replace(
+    RESTORE,
+    order=(*_EXAMINATION, Phase.PREPARING),
+    meanings={**RESTORE.meanings, Phase.PREPARING: Meaning("deletes the old data", _PREPARED)},
+)
+_ADDING = Meaning(
+    "adds the members that have left, as learners",
+    _reversible("the voters run; the other pods may be kept stopped, and updateStrategy may be OnDelete"),
+    "nothing is restored, and the pods of the members that have left may be kept stopped",
+)
+ADDITION = replace(
+    RESTORE,
+    order=(*_EXAMINATION, Phase.ADDING_MEMBERS),
+    meanings={**RESTORE.meanings, Phase.ADDING_MEMBERS: _ADDING},
+)
+_OF_ACTION: dict[str, Phases] = {"": REPLACEMENT, Action.UNDO: UNDO, Action.DELETE_OLD_DATA: DELETION}
+
+
+def phases_of(action: str, phase: str | None) -> Phases:
+    """The table of a run. `action` is that of a recovery's request, and empty for a replacement.
+
+    No request asks for an addition: a restore becomes one if its examination finds a quorum.
+    """
+    return ADDITION if phase == Phase.ADDING_MEMBERS else _OF_ACTION.get(action, RESTORE)

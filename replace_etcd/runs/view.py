@@ -1,0 +1,250 @@
+"""The state of one run, as the command line, the API and the pages show it.
+
+A worker is asked while the run is running. Otherwise the audit or the run's result supplies the same `Progress`, so
+that each medium has one layout, and shows what is known while Temporal, the worker or the audit database is down.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any
+
+from temporalio.client import Client, WorkflowExecutionDescription
+
+from replace_etcd.audit.views import ReplacementDetails, ReplacementView
+from replace_etcd.audit.year import state_of
+from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.overview import changes_of
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult
+from replace_etcd.runs.answers import question_of
+from replace_etcd.runs.phases import phases_of
+from replace_etcd.runs.web_ui import refusal
+from replace_etcd.temporal import any_id, replacements, search_attributes
+from replace_etcd.temporal.replacements import AttemptStatus
+
+STOPS = (EventKind.ABORTED, EventKind.STOP_REQUESTED)
+
+
+@dataclass(frozen=True)
+class FoundRun:
+    """One run, with Temporal's description and the audit's details; at least one of the two is set.
+
+    If the run has continued as new, `described` is the run that continues it, which takes queries and updates.
+    """
+
+    workflow_id: str
+    run_id: str
+    described: WorkflowExecutionDescription | None
+    details: ReplacementDetails | None
+
+    @property
+    def is_recovery(self) -> bool:
+        """Whether the run is a recovery, and not a replacement."""
+        if self.described is not None:
+            return self.described.workflow_type == recovery.WORKFLOW_TYPE
+        return self.details is not None and bool(self.details.replacement.action)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether Temporal reports the run as running."""
+        return any_id.is_running(self.described)
+
+    def handle(self, client: Client) -> replacements.Handle:
+        """The handle for queries and answers."""
+        return replacements.handle(client, self.workflow_id, (self.described or self).run_id)
+
+
+@dataclass(frozen=True)
+class RunView:
+    """One run. `is_live` if a worker has supplied `progress`; `outage` says what has not answered."""
+
+    found: FoundRun
+    view: ReplacementView
+    request: dict[str, Any]
+    progress: Progress
+    plan: Plan | None = None
+    result: ReplacementResult | None = None
+    attempt: AttemptStatus | None = None
+    is_live: bool = False
+    outage: str = ""
+    ending: replacements.Ending | None = None
+    """How the run has ended, if that was read from Temporal and not from the audit."""
+
+    @property
+    def phase(self) -> str | None:
+        """The phase that the worker reports, else the one that Temporal has stored."""
+        if self.is_live:
+            return self.progress.phase.value
+        described = self.found.described
+        return described.typed_search_attributes.get(search_attributes.PHASE) if described else None
+
+    @property
+    def left(self) -> tuple[str, ...]:
+        """The changes and objects that remain in the cluster."""
+        return tuple(self.result.left) if self.result else ()
+
+    @property
+    def title(self) -> str:
+        """What the run is about."""
+        return title_of(self.view)
+
+    @property
+    def is_of_many(self) -> bool:
+        """Whether the run replaces the failed replicas of a node, or of the admin cluster."""
+        if described := self.found.described:
+            return described.workflow_type == failed_replicas.WORKFLOW_TYPE
+        return bool(self.request) and "user_cluster" not in self.request
+
+    @property
+    def may_change(self) -> bool:
+        """Whether the page has to refresh."""
+        return self.found.is_running or bool(self.outage)
+
+    @property
+    def state(self) -> tuple[str, str]:
+        """The state in a few words, and its CSS class."""
+        if self.view.outcome:
+            return self.view.outcome_in_words.replace("_", " "), state_of(self.view)
+        if self.progress.waiting_for:
+            question = question_of(self.progress.waiting_for)
+            return question.state, question.tone
+        if self.found.is_running and not self.is_live:
+            return "no worker answers", "bad"
+        if self.found.is_running:
+            is_stopping = bool(self.answers) and self.answers[-1].kind in STOPS
+            return "stop requested" if is_stopping else "running", "open"
+        return ("failed", "bad") if self.view.finished_at else ("no end recorded", "open")
+
+    @property
+    def answers(self) -> list[AuditEvent]:
+        """The answers that the run has accepted, as far as the audit has them."""
+        events = self.found.details.events if self.found.details else []
+        return [event for event in events if event.kind in ANSWERS]
+
+    @property
+    def reason(self) -> str:
+        """Why the run waits or has ended, without the refusals, which the page lists separately."""
+        reason = self.progress.reason
+        return reason.removeprefix(f"{refusal(self.plan)}; ") if self.plan and self.plan.refusals else reason
+
+    @property
+    def checks(self) -> list[Check]:
+        """The checks of the plan, or the findings of many plans."""
+        return [*self.progress.verdicts, *(self.progress.overview.findings if self.progress.overview else [])]
+
+    @property
+    def is_proposal(self) -> bool:
+        """Whether the plan is still to be approved or started."""
+        return self.progress.waiting_for == "approval" or self.view.outcome is Outcome.PLANNED
+
+    @property
+    def position(self) -> tuple[int, int] | None:
+        """The number of the running phase, and the number of phases; None outside the forward sequence."""
+        phases = phases_of(self.view.action, self.phase).order
+        if self.is_of_many or not self.is_live or self.progress.phase not in phases:
+            return None
+        return phases.index(self.progress.phase) + 1, len(phases)
+
+    @property
+    def is_irreversible(self) -> bool:
+        """Whether the run is past its point of no return."""
+        return self.progress.phase in IRREVERSIBLE
+
+
+def title_of(view: ReplacementView) -> str:
+    """What a run is about, such as "kube-etcd-1 of user-cluster-1"."""
+    return f"{view.subject or 'the failed replica'} of {view.where}"
+
+
+async def read_run(
+    client: Client, found: FoundRun, admin_cluster: str = "", *, has_worker: bool | None = None
+) -> RunView:
+    """The state of a run. `has_worker` says whether a worker can be asked, if the caller knows that."""
+    described, details = found.described, found.details
+    if described is None or (details and details.replacement.outcome and not found.is_running):
+        return _from_audit(found)
+    if details and details.request:
+        run = _from_audit(found)
+    else:
+        run = _from_request(found, described, await any_id.request_of(client, described), admin_cluster)
+    replica = described.typed_search_attributes.get(search_attributes.FAILED_REPLICA) or run.view.replica
+    run = replace(run, view=run.view.model_copy(update={"replica": replica}))
+    if not found.is_running:
+        return _with_ending(run, await replacements.ending(found.handle(client)), described.close_time)
+    if has_worker is None:
+        has_worker = await replacements.has_worker(client, described.task_queue)
+    if not has_worker:
+        return replace(run, outage=replacements.no_worker(described.task_queue))
+    progress, attempt = await replacements.progress_and_attempt(found.handle(client))
+    if progress is None:
+        return replace(run, outage="no worker answers for this run; check that the worker is running")
+    return replace(run, progress=progress, attempt=attempt, is_live=True)
+
+
+def _from_audit(found: FoundRun) -> RunView:
+    details = found.details
+    assert details is not None  # noqa: S101 - a run that Temporal does not describe has details
+    view = details.replacement
+    progress = _progress_of(details.plan, steps=details.steps, outcome=view.outcome, reason=view.reason)
+    if view.waiting_for:
+        progress = Progress.model_validate(dict(progress) | _recorded_question(details))
+    return RunView(found, view, details.request, progress, details.plan, details.result)
+
+
+def _recorded_question(details: ReplacementDetails) -> dict[str, Any]:
+    asked = next(event for event in reversed(details.events) if event.kind is EventKind.ASKED)
+    kind = "approval" if asked.data.get("waiting_for") == Phase.WAITING_FOR_APPROVAL else "resolve"
+    recorded = {name: asked.data[name] for name in ("choices", "deadline", "reason") if name in asked.data}
+    return recorded | {"waiting_for": kind, "waiting_since": asked.at}
+
+
+def _progress_of(plan: Plan | None, **fields: Any) -> Progress:
+    if plan is not None:
+        fields |= {"diagnosis": plan.diagnosis, "verdicts": plan.checks, "actions": plan.actions}
+        fields |= {
+            "cluster": plan.cluster,
+            "drained": plan.drained,
+            "overview": Overview(changes=changes_of(plan)),
+        }
+    return Progress(phase=Phase.DONE, **fields)
+
+
+def _with_ending(run: RunView, ending: replacements.Ending, at: datetime | None) -> RunView:
+    """Complete a run whose end is not in the audit, from its result."""
+    result = ending.result
+    plan, steps = (result.plan, result.steps) if result else (run.plan, run.progress.steps)
+    outcome = result.outcome if result else ending.outcome
+    ended: dict[str, Any] = {"outcome": outcome, "finished_at": at}
+    if result is not None:
+        ended |= {"replica": result.replica or run.view.replica, "approved_by": result.approved_by}
+    progress = _progress_of(plan, steps=steps, outcome=outcome, reason=ending.reason)
+    view = run.view.model_copy(update=ended)
+    return replace(run, view=view, progress=progress, plan=plan, result=result, ending=ending)
+
+
+def _from_request(
+    found: FoundRun, described: WorkflowExecutionDescription, request: dict[str, Any], admin_cluster: str
+) -> RunView:
+    """A run that the audit lacks. The request may be invalid, so its fields are taken as text."""
+    said = {name: str(value) for name, value in request.items() if value}
+    user_cluster, replica = said.get("user_cluster", found.workflow_id), said.get("failed_replica")
+    if described.workflow_type == failed_replicas.WORKFLOW_TYPE:
+        user_cluster, replica = said.get("node", "the admin cluster"), "the failed replicas"
+    view = ReplacementView(
+        run_id=found.run_id,
+        workflow_id=found.workflow_id,
+        user_cluster=user_cluster,
+        replica=replica,
+        incident=said.get("incident"),
+        requested_by=said.get("requested_by"),
+        dry_run="dry_run" in said,
+        started_at=described.start_time,
+        admin_cluster=admin_cluster,
+        action=said.get("action", "restore") if found.is_recovery else "",
+        request_reason=said.get("reason", ""),
+    )
+    return RunView(found, view, request, _progress_of(None))
