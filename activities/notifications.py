@@ -14,8 +14,8 @@ from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.steps import NoticeInput, StepResult
+from replace_etcd.runs.answers import answers_of, command
 from replace_etcd.step import HOUR, report_progress, step
-from replace_etcd.temporal.answer_commands import answers_of, command
 from replace_etcd.toolbox import Toolbox
 
 TAKEN = "told: "  # a stable heartbeat format: the next attempt may run in another release

@@ -16,8 +16,7 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference
 from replace_etcd.step import step
 from replace_etcd.temporal import any_id, replacements
-from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER
 
 TURN_SECONDS = 60.0

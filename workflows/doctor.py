@@ -14,7 +14,7 @@ from workflows.engine.input import accept
 with workflow.unsafe.imports_passed_through():
     from activities.doctor import DoctorActivities
     from replace_etcd.models.doctor import WORKFLOW_TYPE, DoctorReport, DoctorRequest
-    from replace_etcd.temporal.details import diagnosis_details
+    from replace_etcd.runs.web_ui import diagnosis_details
     from replace_etcd.temporal.text_limits import show_page
 
 

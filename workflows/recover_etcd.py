@@ -27,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
-    from replace_etcd.temporal.details import refusal
+    from replace_etcd.runs.web_ui import refusal
 
 
 class _Procedure(Protocol):

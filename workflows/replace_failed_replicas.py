@@ -38,8 +38,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome, Overview, Progress, Step
-    from replace_etcd.temporal.details import in_cluster, rejection
-    from replace_etcd.temporal.failed_replicas import page
+    from replace_etcd.runs.web_ui import in_cluster, page, rejection
     from replace_etcd.temporal.text_limits import show_page
 
 PLANS_AT_ONCE = 10

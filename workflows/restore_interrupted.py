@@ -40,8 +40,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import Fence, RemovalSettled
+    from replace_etcd.runs.web_ui import restored_details, what_stays
     from replace_etcd.temporal.admin_clusters import prefix_of
-    from replace_etcd.temporal.details import restored_details, what_stays
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
         OUTCOME,

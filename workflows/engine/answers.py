@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.request import Approval, NodeDown, Resolution
-    from replace_etcd.temporal.details import invalid_answer
+    from replace_etcd.runs.web_ui import invalid_answer
 
 LONGEST_NAME, LONGEST_REJECTION = 80, 1000
 

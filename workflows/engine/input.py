@@ -11,7 +11,7 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.temporal.details import invalid_input
+    from replace_etcd.runs.web_ui import invalid_input
 
 M = TypeVar("M", bound=BaseModel)
 

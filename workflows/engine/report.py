@@ -22,7 +22,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult, Snapshot
     from replace_etcd.models.steps import RunReference
-    from replace_etcd.temporal.details import details
+    from replace_etcd.runs.web_ui import details
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
         INCIDENT,

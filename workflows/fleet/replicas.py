@@ -40,9 +40,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-    from replace_etcd.temporal.admin_clusters import prefix_of
-    from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
-    from replace_etcd.temporal.details import refusal
+    from replace_etcd.runs.web_ui import refusal
+    from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
 
 NO_VOLUME_LEFT = (
     "new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first; add a volume,"

@@ -21,8 +21,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery_steps import TargetUpdated
     from replace_etcd.models.request import Choice
     from replace_etcd.models.result import Outcome
+    from replace_etcd.runs.web_ui import held
     from replace_etcd.step import options_of
-    from replace_etcd.temporal.details import held
 
 STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
 OR_UNDO = "; to return to the old data instead, resolve abandon, and then recover with --undo"

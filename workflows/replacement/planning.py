@@ -16,7 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Plan, Resume
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.temporal.details import refusal
+    from replace_etcd.runs.web_ui import refusal
     from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 CHANGED_SINCE_APPROVAL = "the cluster has changed since the plan was approved"

@@ -30,7 +30,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.temporal.details import dead_node, held, what_stays
+    from replace_etcd.runs.web_ui import dead_node, held, what_stays
 
 GIVES_UP = "this run changes nothing any more"
 
