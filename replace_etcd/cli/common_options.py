@@ -19,9 +19,11 @@ import typer
 from replace_etcd.cli import completion, invocation
 from replace_etcd.cli.exits import CliError, print_message
 from replace_etcd.cli.options import Reach
+from replace_etcd.runtime.waiting import waiting_for
 
 CLUSTER_PANEL = "Cluster"
 TEMPORAL_PANEL = "Temporal (TLS, API key: TEMPORAL_..., or the config file)"
+KUBERNETES_WAIT = "the API server, and through it for the members of each etcd"
 KUBECONFIG_OPTIONS = ("--kubeconfig", "--context")
 
 Command = Callable[..., None]
@@ -57,7 +59,8 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
             given["as_json"] = True
         elif given.get("output_format") == "wide":
             given["wide"] = True
-        command(**{name: given[name] for name in own})
+        with waiting_for(KUBERNETES_WAIT if reach is Reach.KUBERNETES else "this command's own work"):
+            command(**{name: given[name] for name in own})
 
     wrapped.__signature__ = inspect.Signature(list(parameters.values()))  # type: ignore[attr-defined]
     wrapped.__annotations__ = {name: each.annotation for name, each in parameters.items()}

@@ -24,6 +24,7 @@ from replace_etcd.models import Input, Message
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.near import did_you_mean
 from replace_etcd.runs.answers import user_cluster_of
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import any_id, replacements, search_attributes, service, worker_queries
 from replace_etcd.temporal.encryption import CannotDecrypt
@@ -74,11 +75,12 @@ async def connect(local_queue: str | None = None) -> AsyncIterator[Client]:
         if session is not None:
             queue = local_queue or task_queue()
             await session.start_worker(queue)
-            while not (  # noqa: ASYNC110 - the server is asked
-                await replacements.has_worker(client, queue)
-                and await replacements.waits_have_worker(client, queue)
-            ):
-                await asyncio.sleep(POLL_SECONDS)
+            with waiting_for("the local worker to poll its task queue"):
+                while not (  # noqa: ASYNC110 - the server is asked
+                    await replacements.has_worker(client, queue)
+                    and await replacements.waits_have_worker(client, queue)
+                ):
+                    await asyncio.sleep(POLL_SECONDS)
         yield client
 
 
@@ -89,13 +91,14 @@ async def connect_without_worker(
     """A client and, in local mode, the session. With `needs_worker` the caller is going to start the local worker."""
     chosen = settings()  # an invalid setting is reported before any connection is tried
     async with temporal_errors():
-        if not invocation.is_local():
-            yield await service.connect(), None
-            return
-        from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
+        with waiting_for("an answer of Temporal"):
+            if not invocation.is_local():
+                yield await service.connect(), None
+                return
+            from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
 
-        async with local_mode.session(chosen, needs_worker=needs_worker) as session:
-            yield session.client, session
+            async with local_mode.session(chosen, needs_worker=needs_worker) as session:
+                yield session.client, session
 
 
 @asynccontextmanager
@@ -197,13 +200,15 @@ async def deleted_unless_taken(
         )
 
     deadline = time.monotonic() + TAKEN_SECONDS
-    while not _is_taken(await retry_during_outage(run, run.describe)):
-        if time.monotonic() > deadline:
-            await delete()
-            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
-        await asyncio.sleep(POLL_SECONDS * 5)
+    with waiting_for(f"a worker of the task queue {task_queue} to take the plan"):
+        while not _is_taken(await retry_during_outage(run, run.describe)):
+            if time.monotonic() > deadline:
+                await delete()
+                raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
+            await asyncio.sleep(POLL_SECONDS * 5)
     try:
-        yield
+        with waiting_for("the plan", lambda: replacements.current_step(run)):
+            yield
     except asyncio.CancelledError:
         if invocation.is_local():
             with suppress(RPCError):  # it has just ended
@@ -262,7 +267,8 @@ async def retry_during_outage(
         except RPCError as error:
             if error.status not in TRANSIENT_STATUSES:
                 raise
-            await _wait_for_temporal(run, error, report)
+            with waiting_for(f"Temporal, which does not answer: {in_words(error)}"):
+                await _wait_for_temporal(run, error, report)
 
 
 async def _wait_for_temporal(

@@ -17,6 +17,7 @@ import typer
 from rich.console import Console
 
 from replace_etcd.cli import invocation
+from replace_etcd.runtime.waiting import never_silent
 
 if TYPE_CHECKING:
     from replace_etcd.temporal.replacements import Ending
@@ -94,7 +95,8 @@ def run_command(command: Coroutine[Any, Any, int], *, on_interrupt: str = "inter
     the child processes.
     """
     try:
-        code = asyncio.run(_run_until_signal(command, on_interrupt))
+        with never_silent():
+            code = asyncio.run(_run_until_signal(command, on_interrupt))
     except CliError as error:
         print_message(invocation.with_namespace_hint(str(error)))
         if error.command:

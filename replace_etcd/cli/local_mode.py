@@ -20,6 +20,7 @@ from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.local import LocalError
 from replace_etcd.local.session import Session, cluster_and_state, local_settings, open_session
 from replace_etcd.programs import Program, ProgramUnavailable, fetch, installed, locked
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 
 INSTALL = "install Temporal's CLI (https://docs.temporal.io/cli) so that `temporal` is on the PATH"
@@ -68,11 +69,15 @@ async def _fetch_with_progress_bar() -> Path:
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("", total=sum(package.size for package in wanted.packages))
         announce = None if console.is_terminal else print_message
-        return await _in_daemon_thread(
-            partial(
-                fetch, Program.TEMPORAL, retry=True, announce=announce, received=partial(bar.advance, task)
-            )
+
+        async def received() -> str:
+            return f"{bar.tasks[0].percentage:.0f} % has arrived"
+
+        download = partial(
+            fetch, Program.TEMPORAL, retry=True, announce=announce, received=partial(bar.advance, task)
         )
+        with waiting_for(f"the download of temporal {wanted.version}", received):
+            return await _in_daemon_thread(download)
 
 
 async def _in_daemon_thread(call: Callable[[], Path]) -> Path:

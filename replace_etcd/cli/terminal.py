@@ -7,6 +7,7 @@ import termios
 from collections.abc import Mapping
 
 from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.runtime.waiting import waiting_for_a_person
 
 STDIN = 0
 LONGEST_ANSWER = 1000
@@ -35,7 +36,8 @@ async def ask(question: str) -> str:
     line = b""
     loop.add_reader(STDIN, typed.set)
     try:
-        await typed.wait()
+        with waiting_for_a_person():
+            await typed.wait()
         line = os.read(STDIN, 4096)
     except OSError:  # the terminal was closed
         pass

@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.cluster_identity import identify, name_of
 from replace_etcd.local import LocalError
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.runtime.waiting import waiting_for
 
 ANSWER_SECONDS = 15.0
 
@@ -61,7 +62,8 @@ async def open_context(context: str | None) -> AsyncIterator[Context]:
 async def _answering(cluster: AdminCluster) -> AsyncIterator[None]:
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
-            yield
+            with waiting_for(f"your context's {name_of(cluster)}"):
+                yield
     except (ReplacementError, TimeoutError) as error:
         why = str(error) or f"no answer within {ANSWER_SECONDS:.0f} s"
         raise LocalError(f"your context's {name_of(cluster)} cannot be read: {why}") from error

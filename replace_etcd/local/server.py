@@ -12,6 +12,7 @@ from typing import Any
 from temporalio.service import HttpConnectProxyConfig
 
 from replace_etcd.local import LocalError, server_host
+from replace_etcd.runtime.waiting import waiting_for
 
 START_SECONDS = 120.0
 LOG = "temporal.log"
@@ -73,10 +74,11 @@ class Server:
         """Keep a server running until `release`, and wait until it listens; `meanwhile` runs while it starts."""
         try:
             async with asyncio.timeout(START_SECONDS):
-                while not await self._try_to_hold(meanwhile):
-                    if self._needs_host():
-                        self._start_host(private=private)
-                    await asyncio.sleep(server_host.POLL_SECONDS)
+                with waiting_for("the local Temporal server to start"):
+                    while not await self._try_to_hold(meanwhile):
+                        if self._needs_host():
+                            self._start_host(private=private)
+                        await asyncio.sleep(server_host.POLL_SECONDS)
         except TimeoutError:
             raise LocalError(
                 f"the local Temporal server did not start within {START_SECONDS:.0f} s{self.end_of_log()}"

@@ -28,6 +28,7 @@ from replace_etcd.local.state import State, state_of
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.token_bucket import TokenBucket
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 
@@ -79,7 +80,8 @@ class Session:
 
         settings = self._settings.model_copy(update={"task_queue": task_queue})
         try:
-            await self._cluster.version_for_identity()
+            with waiting_for("the API server to return its version"):
+                await self._cluster.version_for_identity()
         except ReplacementError as error:
             raise LocalError(f"the API server cannot be used: {error}") from error
         tools = await worker.toolbox_of(self.client, self._cluster, settings, self.owner)
@@ -89,7 +91,8 @@ class Session:
 
     async def stop_worker(self) -> None:
         """Stop the worker. Its runs are suspended until a worker polls their task queue again."""
-        await self._worker.aclose()
+        with waiting_for("the local worker to finish its current step"):
+            await self._worker.aclose()
 
     def link_snapshot(self, workflow_id: str, file: Path) -> str:
         """Let the worker, which reads only its snapshot directory, read this absolute path; return its name there.

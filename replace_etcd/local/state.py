@@ -16,6 +16,7 @@ from replace_etcd.cluster import NAMESPACE, AdminCluster
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.local import LocalError
 from replace_etcd.local.server_host import QUEUES
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import state_directory
 
 PRIVATE = 0o700
@@ -106,7 +107,8 @@ async def state_of(cluster: AdminCluster, address: str) -> State:
 async def _uid_of(cluster: AdminCluster, *, is_known: bool) -> str:
     try:
         async with asyncio.timeout(KNOWN_CLUSTER_SECONDS if is_known else None):
-            found = await cluster.get(NAMESPACE, "kube-system")
+            with waiting_for("the API server to identify the cluster"):
+                found = await cluster.get(NAMESPACE, "kube-system")
     except Forbidden:
         return ""
     except (ReplacementError, TimeoutError) as error:

@@ -20,6 +20,7 @@ from temporalio.api.common.v1 import Payloads
 from temporalio.api.enums.v1 import TaskQueueType, TimeoutType
 from temporalio.api.failure.v1 import Failure
 from temporalio.api.taskqueue.v1 import TaskQueue
+from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
 from temporalio.client import (
     Client,
@@ -43,11 +44,13 @@ from temporalio.exceptions import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import Input, recovery
+from replace_etcd.models.advice_text import printable
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
-from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one_line
 from replace_etcd.models.shown import is_known
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id
 from replace_etcd.temporal.admin_clusters import (
     PLAN_PREFIX,
@@ -331,19 +334,35 @@ async def attempt(described: WorkflowExecutionDescription, progress: Progress | 
     """The attempt of the current step, if one is running."""
     for pending in described.raw_description.pending_activities:
         if progress is not None and pending.activity_type.name == progress.current:
-            has_begun = pending.HasField("last_started_time")
-            has_heartbeat = pending.HasField("last_heartbeat_time")
-            heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
-            text = await _heartbeat_text(described, pending.heartbeat_details) if has_begun else NOT_BEGUN
-            if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
-                text = NEXT_ATTEMPT
-            return AttemptStatus(
-                max(1, pending.attempt),
-                await _failure_text(described, pending.last_failure),
-                "" if text == progress.current else text,  # by default a heartbeat has the name of the step
-                heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
-            )
+            return await _attempt_of(described, pending)
     return None
+
+
+async def current_step(run: WorkflowHandle[Any, Any]) -> str:
+    """The running step with its last error and heartbeat, in one line. Temporal knows these without a worker."""
+    described = await run.describe()
+    for pending in described.raw_description.pending_activities:
+        found = await _attempt_of(described, pending)
+        error = found.failure and f"attempt {found.number}, last error: {found.failure}"
+        return printable(
+            one_line("; ".join(filter(None, [f"step {pending.activity_type.name}", error, found.words])))
+        )
+    return f"no step runs; a worker of the task queue {described.task_queue} has to begin the next one"
+
+
+async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingActivityInfo) -> AttemptStatus:
+    has_begun = pending.HasField("last_started_time")
+    has_heartbeat = pending.HasField("last_heartbeat_time")
+    heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
+    text = await _heartbeat_text(described, pending.heartbeat_details) if has_begun else NOT_BEGUN
+    if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
+        text = NEXT_ATTEMPT
+    return AttemptStatus(
+        max(1, pending.attempt),
+        await _failure_text(described, pending.last_failure),
+        "" if text == pending.activity_type.name else text,  # by default a heartbeat has the name of the step
+        heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
+    )
 
 
 async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payloads) -> str:
@@ -377,7 +396,8 @@ async def answer(
     try:
         # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
         async with asyncio.timeout(seconds):
-            await run.execute_update(update, argument, id=update_id)
+            with waiting_for("a worker to accept the answer"):
+                await run.execute_update(update, argument, id=update_id)
     except WorkflowUpdateFailedError as error:
         raise AnswerRejected(str(error.cause)) from None
     except WorkflowUpdateRPCTimeoutOrCancelledError as error:

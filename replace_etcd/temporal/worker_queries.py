@@ -13,6 +13,8 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import TimeoutError
 
 from replace_etcd.models import Input, Message
+from replace_etcd.runtime.waiting import waiting_for
+from replace_etcd.temporal.replacements import current_step
 
 TIMEOUT = timedelta(seconds=75)
 
@@ -42,17 +44,21 @@ async def ask_worker(
     asked = request.model_dump(mode="json", exclude_none=True)
     moment = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     same = hashlib.sha256(json.dumps(asked, sort_keys=True).encode()).hexdigest()[:16]
+    workflow_id = f"{id_prefix}{same if shared else moment}"
     try:
-        answer: M = await client.execute_workflow(
-            workflow_type,
-            asked,
-            id=f"{id_prefix}{same if shared else moment}",
-            id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
-            task_queue=task_queue,
-            result_type=result,
-            static_summary=summary,
-            execution_timeout=TIMEOUT,  # safe here: the workflow changes nothing that would need a rollback
-        )
+        with waiting_for(
+            f"the worker ({summary})", lambda: current_step(client.get_workflow_handle(workflow_id))
+        ):
+            answer: M = await client.execute_workflow(
+                workflow_type,
+                asked,
+                id=workflow_id,
+                id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
+                task_queue=task_queue,
+                result_type=result,
+                static_summary=summary,
+                execution_timeout=TIMEOUT,  # safe here: the workflow changes nothing that would need a rollback
+            )
     except WorkflowFailureError as failure:
         if isinstance(failure.cause, TimeoutError):
             raise NoAnswer(

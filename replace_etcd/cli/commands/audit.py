@@ -30,6 +30,7 @@ from replace_etcd.cli.render.audit import print_details, print_page, print_verif
 from replace_etcd.cli.render.help import App
 from replace_etcd.models.invalid import requirement
 from replace_etcd.runtime.text_file import read_text
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.service import NotReady, encryption_keys
@@ -324,7 +325,8 @@ def _open_store() -> Iterator[AuditStore]:
 @contextmanager
 def _audit_errors() -> Iterator[None]:
     try:
-        yield
+        with waiting_for("the audit database"):
+            yield
     except AuditUnavailable as error:
         raise CliError(str(error), Exit.FAILED) from None
 

@@ -37,6 +37,7 @@ from replace_etcd.cli.render.lab import print_lab_status
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.invalid import requirement
+from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 
 if TYPE_CHECKING:
     from lab.client import LabClient
@@ -160,7 +161,8 @@ async def lab_errors() -> AsyncIterator[None]:
     from lab.client import LabError
 
     try:
-        yield
+        with waiting_for("the lab"):
+            yield
     except (LabError, MissingBinary) as error:
         raise CliError(str(error)) from None
 
@@ -186,7 +188,7 @@ async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", 
         status = await lab.status()
         narrator.say(f"the lab is ready: etcd {status.etcd}, Kubernetes {status.kubernetes}")
         narrator.console.print(usage(lab.layout, options), markup=False, soft_wrap=True)
-        with suppress(asyncio.CancelledError):
+        with suppress(asyncio.CancelledError), waiting_for_a_person():
             await _poll_until_lab_fails(lab)
     return Exit.OK
 
@@ -264,8 +266,9 @@ async def _turn_off(lab: LabClient, node: str) -> None:
     """Turn off a node and wait until Kubernetes reports it not Ready; before that, no plan can be made for it."""
     await lab.power_off(node)
     _print(f"{node} is turned off; Kubernetes takes almost a minute to notice")
-    while (await lab.status()).nodes[node]:  # noqa: ASYNC110 - the lab has no event to wait on
-        await asyncio.sleep(NOTICE_SECONDS)
+    with waiting_for(f"Kubernetes to report {node} as not Ready"):
+        while (await lab.status()).nodes[node]:  # noqa: ASYNC110 - the lab has no event to wait on
+            await asyncio.sleep(NOTICE_SECONDS)
     _print(f"{node} is not Ready. To turn it on again:")
     _print(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")
 

@@ -20,6 +20,8 @@ from replace_etcd.models.janitor import (
     RestoreRequest,
     RestoreResult,
 )
+from replace_etcd.runtime.waiting import waiting_for
+from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 
 Handle = WorkflowHandle[object, RestoreResult]
@@ -67,7 +69,8 @@ async def take_over(
         handle = await _start(client, request, task_queue)
         await connection.warn_without_worker(client, task_queue)
         try:
-            result = await handle.result()
+            with waiting_for("the take-over", lambda: replacements.current_step(handle)):
+                result = await handle.result()
         except WorkflowFailureError as failure:
             raise CliError(f"{handle.id} failed: {failure.cause}", Exit.FAILED) from None
     return _print_result(user_cluster, result, as_json=as_json)

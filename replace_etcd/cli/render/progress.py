@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from textwrap import shorten
-from types import TracebackType
 from typing import Self
 
 from rich.console import Console, Group, RenderableType
@@ -38,14 +37,14 @@ from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.runs.answers import answers_of, command, is_recovery, question_of
 from replace_etcd.runs.phases import phases_of
+from replace_etcd.runtime.waiting import reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
 
-LONG_STEP_SECONDS = 5.0
-"""Without a terminal, a running step is printed after this time, and again at this interval if it reports progress."""
 OVERDUE_HEARTBEAT_SECONDS = 6.0
 """A heartbeat older than this is shown as overdue; three times the heartbeat interval."""
 LONGEST_ERROR = 100
 """The error of a finished step is shortened to this many characters."""
+NO_PROGRESS = "waiting for a worker to report the progress"
 WIDE_TERMINAL = 110
 """From this width on, a terminal shows the steps in columns, with their durations."""
 ReplicaProgress = tuple[Progress, AttemptStatus | None]
@@ -104,19 +103,19 @@ class ProgressView:
         self._questions: dict[str, Progress] = {}
         self._printed_advice: set[tuple[str, ...]] = set()
         self._replicas: dict[str, ReplicaProgress] = {}
-        self._replica_steps: dict[str, _LongStep] = {}
-        self._long_step = _LongStep()
+        self._replica_steps: dict[str, object] = {}
+        self._entered = ExitStack()
         self._spinner = Spinner("line")
         self._live = self._new_live() if narrator.console.is_terminal else None
 
     def __enter__(self) -> Self:
+        self._entered.enter_context(reported_by(self._print_wait))
         if self._live:
             self._live.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
+        self._entered.close()
         if self._live:
             self._live.stop()
 
@@ -155,10 +154,6 @@ class ProgressView:
         question = progress if with_answers else progress.model_copy(update={"choices": []})
         self._close_question(self._workflow_id, question)
         self.finished(progress.steps)
-        seconds = self._seconds_in_step(progress)
-        if self._live is None and seconds is not None:
-            for line in self._long_step.lines(progress, attempt, seconds):
-                self._narrator.markup(line)
         if self._live and attempt:
             self._print_advice(attempt)
         self._print_question(self._workflow_id, question)
@@ -185,14 +180,30 @@ class ProgressView:
         for workflow_id, (progress, attempt) in running.items():
             about = f"{_user_cluster(workflow_id)}: "
             self._close_question(workflow_id, progress, about)
-            seconds = self._seconds_in_step(progress)
-            if self._live is None and seconds is not None:
-                steps = self._replica_steps.setdefault(workflow_id, _LongStep(first_line_after=0.0))
-                for line in steps.lines(progress, attempt, seconds):
-                    self._narrator.markup(f"{about}{line}")
+            step = (progress.current, progress.current_since, attempt and attempt.number)
+            if self._live is None and progress.current and self._replica_steps.get(workflow_id) != step:
+                self._replica_steps[workflow_id] = step
+                self._print_step(progress, attempt, about)
             if self._live and attempt:
                 self._print_advice(attempt)
             self._print_question(workflow_id, progress, about)
+
+    def _print_wait(self) -> None:
+        """End a silence with the running steps. A question to a person is not repeated."""
+        if self._progress is None or not self._worker_answers:
+            self.say(f"… {NO_PROGRESS}")
+        elif not self._replicas:
+            self._print_step(self._progress, self._attempt)
+        for workflow_id, replica in self._replicas.items():
+            self._print_step(*replica, f"{_user_cluster(workflow_id)}: ")
+
+    def _print_step(self, progress: Progress, attempt: AttemptStatus | None, about: str = "") -> None:
+        if not progress.waiting_for:
+            seconds = self._seconds_in_step(progress)
+            so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
+            self._narrator.markup(
+                f"{about}… {_activity(progress)}{so_far}{attempt_note(attempt, self._now())}"
+            )
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         """Say when a printed question is no longer open, so that nobody answers it again."""
@@ -215,8 +226,8 @@ class ProgressView:
 
     def _status_line(self) -> RenderableType:
         progress = self._progress
-        if progress is None:
-            return Text("")
+        if progress is None or not self._worker_answers:
+            return self._spinning(Text(NO_PROGRESS, "bold"))
         if not self.is_of_fleet:
             phases = phase_line(progress, phases_of(self.action, progress.phase).order)
             return Group(self._spinning(self._activity_line(progress, self._attempt)), _one_row(phases))
@@ -243,26 +254,6 @@ class ProgressView:
     def _seconds_in_step(self, progress: Progress) -> float | None:
         since = progress.current_since if progress.current else None
         return None if since is None else max(0.0, (self._now() - since).total_seconds())
-
-
-class _LongStep:
-    """Limits the lines about the running step when output is not a terminal, so that not every heartbeat is printed."""
-
-    def __init__(self, first_line_after: float = LONG_STEP_SECONDS) -> None:
-        self._step: object = None
-        self._first_line_after = self._next_line_at = first_line_after
-        self._note: str | None = None
-
-    def lines(self, progress: Progress, attempt: AttemptStatus | None, seconds: float) -> list[str]:
-        """One line if the step has run for long enough and its attempt or heartbeat has changed, else none."""
-        step = (progress.current, progress.current_since, attempt and attempt.number)
-        if step != self._step:
-            self._step, self._next_line_at, self._note = step, self._first_line_after, None
-        note = attempt_note(attempt)
-        if seconds < self._next_line_at or note == self._note:
-            return []
-        self._next_line_at, self._note = seconds + LONG_STEP_SECONDS, note
-        return [f"… {progress.current} ({seconds:.0f} s so far){note}"]
 
 
 def step_line(step: Step, *, compact: bool = False) -> str:

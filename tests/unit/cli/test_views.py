@@ -17,6 +17,7 @@ from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Progress, Step
+from replace_etcd.runtime.waiting import Silence
 from replace_etcd.temporal.replacements import AttemptStatus, attempt, progress_and_attempt
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -100,14 +101,38 @@ def test_a_step_that_failed_says_why() -> None:
     assert "[blocked] by x" in printed
 
 
+def after_a_silence(screen: Screen, *states: Progress | None, attempt: AttemptStatus | None = None) -> str:
+    """What the view prints if nothing is written for 9 s after these states."""
+    silence = Silence(clock=lambda: screen.now.timestamp())
+    with screen.view:
+        for state in states:
+            screen.view.update(state, attempt)
+        before = len(screen.file.getvalue())
+        screen.now += timedelta(seconds=9)
+        silence.check()
+    return screen.file.getvalue()[before:]
+
+
 def test_slow_step_is_printed_with_its_last_error() -> None:
+    running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
+    assert Screen().show(running) == ""
+    printed = after_a_silence(Screen(), running, running, attempt=AttemptStatus(3, "429"))
+    assert printed.count("drain_node (9 s so far)  attempt 3, last error: 429") == 1
+
+
+def test_silence_names_a_missing_worker_but_repeats_no_question() -> None:
+    waits = Progress(phase=Phase.WAITING_FOR_APPROVAL, waiting_for="approval")
+    assert after_a_silence(Screen(), waits) == ""
+    for states in ((), (waits, None)):
+        assert "waiting for a worker" in after_a_silence(Screen(), *states)
+
+
+def test_silence_names_the_step_of_each_running_replacement() -> None:
     screen = Screen()
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
-    screen.now = START + timedelta(seconds=2)
-    assert screen.show(running) == ""
-    screen.now = START + timedelta(seconds=9)
-    printed = screen.show(running, running, attempt=AttemptStatus(3, "429"))
-    assert printed.count("drain_node (9 s so far)  attempt 3, last error: 429") == 1
+    screen.view.update_replicas({"replace-etcd.a": (running, AttemptStatus(1, words="2 of 5 pods gone"))})
+    printed = after_a_silence(screen, Progress(phase=Phase.DRAINING))
+    assert "a: … drain_node (9 s so far)  2 of 5 pods gone" in printed
 
 
 def test_pending_decision_is_printed() -> None:
@@ -172,12 +197,14 @@ def test_last_heartbeat_is_shown_with_its_progress_and_age() -> None:
 def test_log_does_not_get_a_line_for_every_heartbeat() -> None:
     screen = Screen()
     running = Progress(phase=Phase.REJOINING, current="promote_member", current_since=START)
+    silence = Silence(clock=lambda: screen.now.timestamp())
     with screen.view:
-        for second in range(17):
+        for second in range(14):
             screen.now = START + timedelta(seconds=second)
             screen.view.update(running, AttemptStatus(1, words=f"{100 - second} behind"))
+            silence.check()
     lines = screen.file.getvalue().splitlines()
-    assert [line.split()[-2:] for line in lines] == [["95", "behind"], ["90", "behind"], ["85", "behind"]]
+    assert [line.split()[-2:] for line in lines] == [["96", "behind"], ["92", "behind"], ["88", "behind"]]
 
 
 def test_unresponsive_worker_is_reported_once() -> None:

@@ -28,6 +28,7 @@ from replace_etcd.cli.options import DemoFaultName, DrainModeName, FaultName, La
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.runtime.waiting import waiting_for_a_person
 from replace_etcd.temporal import replacements
 
 LEADER = "leader"
@@ -76,7 +77,8 @@ async def run_demo(options: DemoOptions) -> int:
             code = await _replace(failed, options, system, narrator)
         if options.keep:
             narrator.console.print(usage(system), markup=False, soft_wrap=True)
-            await asyncio.Event().wait()
+            with waiting_for_a_person():
+                await asyncio.Event().wait()
     return code
 
 
