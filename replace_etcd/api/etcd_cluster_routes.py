@@ -10,7 +10,7 @@ from pydantic import Field
 from replace_etcd.api.authentication import BEARER_TOKEN, Reader
 from replace_etcd.api.problems import documented, unavailable
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
-from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Survey, SurveyRequest
+from replace_etcd.models.survey import ID_PREFIX, Survey, SurveyRequest
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
@@ -43,19 +43,14 @@ async def listing(
 async def survey(services: Services, query: SurveyQuery) -> Survey:
     """Run a survey on the worker; responds with 503 if no worker answers."""
     request = SurveyRequest.model_validate(query.model_dump(exclude={"admin_cluster"}))
+    summary = f"health of etcd in {request.user_cluster or 'the admin cluster'}"
+    prefix = prefix_of(ID_PREFIX, services.admin_cluster)
     async with temporal_errors():
         if not await replacements.has_worker(services.client, services.task_queue):
             raise unavailable(replacements.no_worker(services.task_queue))
         try:
             return await ask_worker(
-                services.client,
-                services.task_queue,
-                WORKFLOW_TYPE,
-                request,
-                Survey,
-                id_prefix=prefix_of(ID_PREFIX, services.admin_cluster),
-                summary=f"health of etcd in {request.user_cluster or 'the admin cluster'}",
-                shared=True,
+                services.client, services.task_queue, request, Survey, summary, shared_prefix=prefix
             )
         except NoAnswer as error:
             raise unavailable(str(error)) from None

@@ -1,4 +1,4 @@
-"""The tables of the audit, and the connection to its SQLite or PostgreSQL database.
+"""The tables of the audit, the rights of PostgreSQL roles on them, and the connection to its SQLite or PostgreSQL database.
 
 Times and JSON are stored as text, because the hashes need exactly the same characters from both databases.
 """
@@ -31,7 +31,7 @@ from sqlalchemy import (
     text,
 )
 from sqlalchemy.engine import URL, make_url
-from sqlalchemy.exc import ArgumentError, ProgrammingError
+from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError
 
 from replace_etcd.models.audit import ANSWERS, EventKind
 
@@ -39,6 +39,8 @@ TIMEOUT_SECONDS = 5
 APPEND_LOCK = 0x72657463  # "retc" in ASCII; any number that no other program locks in this database
 POSITION = BigInteger().with_variant(Integer, "sqlite")
 
+APPENDED = ("audit_events", "audit_heads")
+EVERYTHING = (*APPENDED, "idempotency_keys", "alembic_version")
 metadata = MetaData()
 events = Table(
     "audit_events",
@@ -181,6 +183,32 @@ def migrate(engine: Engine) -> None:
         lock_appends(connection)
         _upgrade(connection)
         _create_missing_indices(connection)
+
+
+def grant(engine: Engine, *, worker: str | None, api: str | None, reader: str | None) -> list[str]:
+    """Grant each role its rights, and revoke all others on these tables."""
+    rights_by_role: dict[str | None, dict[str, tuple[str, ...]]] = {
+        worker: {"SELECT": ("alembic_version",), "SELECT, INSERT": APPENDED},
+        api: {
+            "SELECT": ("alembic_version",),
+            "SELECT, INSERT": APPENDED,
+            "SELECT, INSERT, UPDATE, DELETE": ("idempotency_keys",),
+        },
+        reader: {"SELECT": (*APPENDED, "alembic_version")},
+    }
+    named = {role: rights for role, rights in rights_by_role.items() if role}
+    if named and engine.dialect.name != "postgresql":
+        raise AuditUnavailable("SQLite has no roles; its triggers already refuse to change appended events")
+    quoted = engine.dialect.identifier_preparer.quote_identifier
+    try:
+        with engine.begin() as connection:
+            for role, rights in named.items():
+                connection.execute(text(f"REVOKE ALL ON {', '.join(EVERYTHING)} FROM {quoted(role)}"))
+                for verbs, tables in rights.items():
+                    connection.execute(text(f"GRANT {verbs} ON {', '.join(tables)} TO {quoted(role)}"))
+    except DBAPIError as error:
+        raise AuditUnavailable(f"PostgreSQL refused the grants: {str(error.orig).splitlines()[0]}") from None
+    return [f"{role} may append and read" if role != reader else f"{role} may read" for role in named]
 
 
 def _upgrade(connection: Connection) -> None:

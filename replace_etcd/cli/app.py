@@ -51,7 +51,7 @@ SECTIONS = {
         "status": Command("status:status", "Show the current state or the outcome of a replacement."),
         "list": Command("list:list_replacements", "List the replacements that Temporal still retains."),
         "doctor": Command("doctor:doctor", "Check Temporal, the worker and the worker's permissions."),
-        "discover": Command("discover:discover", "List the etcd StatefulSets, and which are supported."),
+        "discover": Command("survey:discover", "List the etcd StatefulSets, and which are supported."),
         "survey": Command("survey:survey", "List every etcd cluster with the health of its members."),
         "audit": Command("audit:app", "Show who requested and approved each replacement, and its outcome."),
     },

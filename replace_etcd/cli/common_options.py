@@ -1,8 +1,9 @@
 """The options that every command takes in the same way, added to its signature in one place.
 
-A command declares only its own options. The options here select the cluster and the Temporal, give `-o json` for
-`--json`, and accept the user cluster both as an argument and as an option. Under kubectl, `-n` and `-A` select
-Kubernetes namespaces; in `replace-etcd`, the released `-n` is Temporal's namespace.
+A command declares only its own options; a parameter whose type is a dataclass stands for the options that its fields
+declare. The options here select the cluster and the Temporal, give `-o json` for `--json`, and accept the user cluster
+both as an argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the
+released `-n` is Temporal's namespace.
 """
 
 from __future__ import annotations
@@ -12,7 +13,8 @@ import inspect
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Annotated, Any, Literal, get_args, get_type_hints
+from dataclasses import is_dataclass
+from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 
 import typer
 
@@ -33,11 +35,12 @@ Given = dict[str, Any]
 def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
     """Return the command with the common options in its signature. The command receives only its own parameters."""
     reach: Reach = getattr(command, "reach", Reach.NOTHING)
-    hints = get_type_hints(command, include_extras=True)
-    own = {
-        name: each.replace(annotation=hints[name], kind=inspect.Parameter.KEYWORD_ONLY)
-        for name, each in inspect.signature(command).parameters.items()
+    declared, own = _parameters_of(command), dict[str, inspect.Parameter]()
+    groups = {
+        name: _options_of(each.annotation) for name, each in declared.items() if is_dataclass(each.annotation)
     }
+    for name, each in declared.items():
+        own |= groups.get(name, {name: each})
     has_kubectl_flags = is_kubectl or reach is Reach.KUBERNETES
     user_cluster = _UserCluster.of(own, has_kubectl_flags=has_kubectl_flags) if reach else None
     added = (user_cluster.parameters() if user_cluster else {}) | _output(own) | _selectors(reach, is_kubectl)
@@ -59,12 +62,28 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
             given["as_json"] = True
         elif given.get("output_format") == "wide":
             given["wide"] = True
+        for name, options in groups.items():
+            given[name] = declared[name].annotation(**{each: given[each] for each in options})
         with waiting_for(KUBERNETES_WAIT if reach is Reach.KUBERNETES else "this command's own work"):
-            command(**{name: given[name] for name in own})
+            command(**{name: given[name] for name in declared})
 
     wrapped.__signature__ = inspect.Signature(list(parameters.values()))  # type: ignore[attr-defined]
     wrapped.__annotations__ = {name: each.annotation for name, each in parameters.items()}
     return wrapped
+
+
+def _parameters_of(function: Any) -> dict[str, inspect.Parameter]:
+    hints = get_type_hints(function, include_extras=True)
+    return {
+        name: each.replace(annotation=hints[name], kind=inspect.Parameter.KEYWORD_ONLY)
+        for name, each in inspect.signature(function).parameters.items()
+    }
+
+
+def _options_of(group: Any) -> dict[str, inspect.Parameter]:
+    return {
+        name: each for name, each in _parameters_of(group).items() if get_origin(each.annotation) is Annotated
+    }
 
 
 class _UserCluster:

@@ -20,9 +20,12 @@ from temporalio.service import RPCError
 
 from replace_etcd.cli import invocation, same_cluster
 from replace_etcd.cli.exits import CliError, Exit, print_message
-from replace_etcd.models import Input, Message
+from replace_etcd.local import LocalError
+from replace_etcd.models import Message
+from replace_etcd.models.discovery import DiscoveryRequest
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.near import did_you_mean
+from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.runs.answers import user_cluster_of
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
@@ -90,24 +93,26 @@ async def connect_without_worker(
 ) -> AsyncIterator[tuple[Client, Session | None]]:
     """A client and, in local mode, the session. With `needs_worker` the caller is going to start the local worker."""
     chosen = settings()  # an invalid setting is reported before any connection is tried
-    async with temporal_errors():
+    async with expected_errors():
         with waiting_for("an answer of Temporal"):
             if not invocation.is_local():
                 yield await service.connect(), None
                 return
             from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
 
-            async with local_mode.session(chosen, needs_worker=needs_worker) as session:
+            async with await local_mode.session(chosen, needs_worker=needs_worker) as session:
                 yield session.client, session
 
 
 @asynccontextmanager
-async def temporal_errors() -> AsyncIterator[None]:
-    """Turn errors of Temporal into a `CliError`."""
+async def expected_errors() -> AsyncIterator[None]:
+    """Turn errors of Temporal, of a worker and of local mode into a `CliError`."""
     try:
         yield
     except (service.NotReady, CannotDecrypt) as error:
         raise CliError(str(error)) from None
+    except (LocalError, worker_queries.NoAnswer) as error:
+        raise CliError(str(error), Exit.FAILED) from None
     except replacements.ReplacementAlreadyRunning as error:
         name = user_cluster_of(error.workflow_id)
         raise CliError(f"{error}; follow it with: replace-etcd watch {name}", Exit.REFUSED) from None
@@ -221,37 +226,13 @@ def _is_taken(run: WorkflowExecutionDescription) -> bool:
     return run.history_length > 2
 
 
-async def ask_any_worker(
-    workflow_type: str, request: Input, result: type[M], *, id_prefix: str, summary: str
-) -> tuple[str, M]:
-    """Connect and run a read-only workflow; return the task queue and the result. Fails if no worker polls."""
-    task_queue = settings().task_queue
+async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type[M], summary: str) -> M:
+    """Connect, run a read-only workflow and return its result. Fails if no worker polls."""
     async with connect() as client:
-        if not await replacements.has_worker(client, task_queue):
-            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
-        await check_same_cluster(client, getattr(request, "user_cluster", None))
-        return task_queue, await ask_worker(
-            client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
-        )
-
-
-async def ask_worker(
-    client: Client,
-    task_queue: str,
-    workflow_type: str,
-    request: Input,
-    result: type[M],
-    *,
-    id_prefix: str,
-    summary: str,
-) -> M:
-    """Run a read-only workflow and return its result; raise `CliError` if the workflow fails or times out."""
-    try:
-        return await worker_queries.ask_worker(
-            client, task_queue, workflow_type, request, result, id_prefix=id_prefix, summary=summary
-        )
-    except worker_queries.NoAnswer as error:
-        raise CliError(str(error), Exit.FAILED) from None
+        if not await replacements.has_worker(client, task_queue()):
+            raise CliError(replacements.no_worker(task_queue()), Exit.FAILED)
+        await check_same_cluster(client, request.user_cluster)
+        return await worker_queries.ask_worker(client, task_queue(), request, result, summary)
 
 
 async def retry_during_outage(

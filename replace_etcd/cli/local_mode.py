@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import shutil
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -17,7 +17,6 @@ from rich.progress import BarColumn, DownloadColumn, Progress
 
 from replace_etcd.cli import terminal
 from replace_etcd.cli.exits import CliError, Exit, print_message
-from replace_etcd.local import LocalError
 from replace_etcd.local.session import Session, cluster_and_state, local_settings, open_session
 from replace_etcd.programs import Program, ProgramUnavailable, fetch, installed, locked
 from replace_etcd.runtime.waiting import waiting_for
@@ -26,28 +25,18 @@ from replace_etcd.settings import Settings
 INSTALL = "install Temporal's CLI (https://docs.temporal.io/cli) so that `temporal` is on the PATH"
 
 
-@asynccontextmanager
-async def session(settings: Settings, *, needs_worker: bool) -> AsyncIterator[Session]:
+async def session(settings: Settings, *, needs_worker: bool) -> AbstractAsyncContextManager[Session]:
     """The session for the cluster of the kubeconfig."""
-    try:
-        async with open_session(
-            settings,
-            await temporal_program(),
-            needs_worker=needs_worker,
-            accept_open_ports=partial(_accept_open_ports, settings),
-        ) as opened:
-            yield opened
-    except LocalError as error:
-        raise CliError(str(error), Exit.FAILED) from None
+    accept = partial(_accept_open_ports, settings)
+    return open_session(
+        settings, await temporal_program(), needs_worker=needs_worker, accept_open_ports=accept
+    )
 
 
 async def audit_url(settings: Settings) -> str:
     """The audit database of the kubeconfig's cluster; reading it needs no Temporal."""
-    try:
-        async with cluster_and_state(settings) as (_, state):
-            return local_settings(settings, state).audit
-    except LocalError as error:
-        raise CliError(str(error), Exit.FAILED) from None
+    async with cluster_and_state(settings) as (_, state):
+        return local_settings(settings, state).audit
 
 
 async def temporal_program() -> Path:

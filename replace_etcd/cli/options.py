@@ -75,25 +75,11 @@ UserCluster = Annotated[
         autocompletion=completion.user_clusters,
     ),
 ]
-StatefulSet = Annotated[
-    str | None,
-    typer.Option(
-        metavar="NAME",
-        help="StatefulSet that runs the user cluster's etcd.",
-        show_default="that of --replica, or the only etcd StatefulSet",
-    ),
-]
-Replica = Annotated[
-    str | None,
-    typer.Option(metavar="NAME-N", help="Pod of the failed member.", show_default="the only failed member"),
-]
 RequestedBy = Annotated[Text, typer.Option(help="Your name, for the audit.", show_default="your login name")]
-JoinAs = Annotated[
-    JoinAsName | None, typer.Option(help="How the new member joins the cluster.", show_default="auto")
-]
 Pdb = Annotated[
     PdbModeName | None,
     typer.Option(
+        "--pdb",
         help="Delete the PodDisruptionBudget for the eviction, or keep it.",
         show_default="delete, as in the runbook",
     ),
@@ -153,15 +139,13 @@ def parse_time(text: str) -> datetime:
         ) from None
 
 
-def _time_option(text: str) -> Any:
+def time_option(text: str) -> Any:
+    """An option that takes a time, or a duration before now."""
     return typer.Option(parser=parse_time, metavar="2h|TIME", help=text, show_default=False)
 
 
 Since = Annotated[
-    datetime | None, _time_option("Only replacements started since then, or since that long ago.")
-]
-Until = Annotated[
-    datetime | None, _time_option("Only replacements started before then, or before that long ago.")
+    datetime | None, time_option("Only replacements started since then, or since that long ago.")
 ]
 
 

@@ -8,20 +8,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.options import login_name
-from replace_etcd.models import Input
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
+from replace_etcd.models.invalid import requirement
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.runs.web_ui import invalid_input
 from replace_etcd.runtime.text_file import read_text
 
-I = TypeVar("I", bound=Input)  # noqa: E741
+M = TypeVar("M", bound=BaseModel)
 SINGLE_MEMBER_OPTIONS = {
     "user_cluster": "--user-cluster",
     "stateful_set": "--stateful-set",
@@ -30,12 +31,27 @@ SINGLE_MEMBER_OPTIONS = {
 }
 
 
-def validated(model: type[I], fields: Mapping[str, object]) -> I:
+def validated(model: type[M], fields: Mapping[str, object]) -> M:
     """Build the model from the fields, or raise a `CliError` that names the invalid fields."""
     try:
         return model.model_validate(dict(fields))
     except ValidationError as error:
         raise CliError(invalid_input(error, model)) from None
+
+
+def validated_options(model: type[M], options: Mapping[str, object]) -> M:
+    """Build a model whose fields are named like options, or raise a `CliError` that names the first invalid option."""
+    try:
+        return model.model_validate(options)
+    except ValidationError as error:
+        problem = error.errors(include_url=False)[0]
+        raise CliError(f"--{str(problem['loc'][0]).replace('_', '-')}: {requirement(problem)}") from None
+
+
+def fields_of(options: Any, *, without: tuple[str, ...]) -> dict[str, Any]:
+    """The options of a dataclass that were given; a flag that is not set was not given."""
+    fields = _given(asdict(options))
+    return {name: value for name, value in fields.items() if value is not False and name not in without}
 
 
 def read_input(text: str | None) -> dict[str, Any]:

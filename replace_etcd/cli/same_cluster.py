@@ -14,7 +14,7 @@ from replace_etcd.cli import invocation, terminal
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.local import LocalError
 from replace_etcd.models.cluster_identity import ClusterIdentity
-from replace_etcd.models.discovery import ID_PREFIX, WORKFLOW_TYPE, Discovery, DiscoveryRequest
+from replace_etcd.models.discovery import Discovery, DiscoveryRequest
 from replace_etcd.temporal import replacements, worker_queries
 
 WORKER_SECONDS, WORKER_SECONDS_TO_READ = 60.0, 10.0
@@ -95,9 +95,7 @@ async def _cluster_of_worker(
     request, summary = DiscoveryRequest(user_cluster=namespace), "identify the worker's cluster"
     try:
         async with asyncio.timeout(seconds):
-            found = await worker_queries.ask_worker(
-                client, task_queue, WORKFLOW_TYPE, request, Discovery, id_prefix=ID_PREFIX, summary=summary
-            )
+            found = await worker_queries.ask_worker(client, task_queue, request, Discovery, summary)
     except worker_queries.NoAnswer as error:
         raise _NotCompared(str(error)) from None
     except TimeoutError:

@@ -6,7 +6,7 @@ from temporalio.client import Client
 
 from replace_etcd.etcd.quorum import tolerance
 from replace_etcd.models.shown import is_known
-from replace_etcd.models.survey import ID_PREFIX, WORKFLOW_TYPE, Health, Survey, SurveyedEtcd, SurveyRequest
+from replace_etcd.models.survey import ID_PREFIX, Health, Survey, SurveyedEtcd, SurveyRequest
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal.worker_queries import ask_worker
 
@@ -29,15 +29,10 @@ class EtcdClusterMetrics:
 
     async def read(self) -> Reading:
         """Run a survey and count its etcd clusters by state; workers that read at the same time share one survey."""
+        request, summary = SurveyRequest(failed=True), "health of etcd, for the metrics"
+        prefix = f"{ID_PREFIX}{self._task_queue}."
         survey = await ask_worker(
-            self._client,
-            self._task_queue,
-            WORKFLOW_TYPE,
-            SurveyRequest(failed=True),
-            Survey,
-            id_prefix=f"{ID_PREFIX}{self._task_queue}.",
-            summary="health of etcd, for the metrics",
-            shared=True,
+            self._client, self._task_queue, request, Survey, summary, shared_prefix=prefix
         )
         return {CLUSTERS: states(survey)}
 

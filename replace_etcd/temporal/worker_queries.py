@@ -12,11 +12,16 @@ from temporalio.client import Client, WorkflowFailureError
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import TimeoutError
 
-from replace_etcd.models import Input, Message
+from replace_etcd.models import Input, Message, discovery, doctor, survey
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal.replacements import current_step
 
 TIMEOUT = timedelta(seconds=75)
+WORKFLOWS: dict[type[Message], tuple[str, str]] = {
+    discovery.Discovery: (discovery.WORKFLOW_TYPE, discovery.ID_PREFIX),
+    doctor.DoctorReport: (doctor.WORKFLOW_TYPE, doctor.ID_PREFIX),
+    survey.Survey: (survey.WORKFLOW_TYPE, survey.ID_PREFIX),
+}
 
 M = TypeVar("M", bound=Message)
 
@@ -26,25 +31,18 @@ class NoAnswer(Exception):
 
 
 async def ask_worker(
-    client: Client,
-    task_queue: str,
-    workflow_type: str,
-    request: Input,
-    result: type[M],
-    *,
-    id_prefix: str,
-    summary: str,
-    shared: bool = False,
+    client: Client, task_queue: str, request: Input, result: type[M], summary: str, *, shared_prefix: str = ""
 ) -> M:
-    """Run the workflow and return its result; raises `NoAnswer` if it fails or times out.
+    """Run the workflow that gives this type of result; raises `NoAnswer` if it fails or times out.
 
-    With `shared`, callers that send the same request while the workflow runs share its result, so many readers cost no
-    more than one.
+    Callers that send the same request with the same `shared_prefix` of its id while the workflow runs share its result,
+    so many readers cost no more than one.
     """
+    workflow_type, id_prefix = WORKFLOWS[result]
     asked = request.model_dump(mode="json", exclude_none=True)
     moment = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     same = hashlib.sha256(json.dumps(asked, sort_keys=True).encode()).hexdigest()[:16]
-    workflow_id = f"{id_prefix}{same if shared else moment}"
+    workflow_id = f"{shared_prefix}{same}" if shared_prefix else f"{id_prefix}{moment}"
     try:
         with waiting_for(
             f"the worker ({summary})", lambda: current_step(client.get_workflow_handle(workflow_id))

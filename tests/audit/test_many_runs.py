@@ -3,7 +3,7 @@
 import pytest
 from sqlalchemy import event, inspect, text
 
-from replace_etcd.audit import grants, schema
+from replace_etcd.audit import schema
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import Filters
 from replace_etcd.models.audit import EventKind
@@ -73,7 +73,7 @@ def test_owner_adds_the_indices_to_a_database_of_an_earlier_release(store, url):
     if engine.dialect.name == "postgresql":
         with engine.begin() as connection:
             connection.execute(text(f"CREATE ROLE {(worker := f'worker_{id(url)}')} LOGIN"))
-        grants.grant(engine, worker=worker, api=None, reader=None)
+        schema.grant(engine, worker=worker, api=None, reader=None)
         opened = AuditStore.open(url.replace("owner@", f"{worker}@"))
         assert [view.run_id for view in opened.list(Filters(person="ann")).items] == ["one"]
         opened.close()

@@ -12,7 +12,7 @@ import pytest
 from sqlalchemy import Engine, event, text
 from sqlalchemy.exc import DatabaseError, ProgrammingError
 
-from replace_etcd.audit import grants, schema
+from replace_etcd.audit import schema
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor, KeyConflict
 from replace_etcd.audit.views import Filters
 from replace_etcd.models.audit import EventKind
@@ -210,7 +210,7 @@ def test_no_postgresql_role_can_change_appended_events(store: AuditStore, url: s
     with engine.begin() as connection:
         for name in names.values():
             connection.execute(text(f"CREATE ROLE {name} LOGIN"))
-    grants.grant(engine, **names)
+    schema.grant(engine, **names)
     run = Run()
     as_worker, as_api, as_reader = (
         AuditStore.open(url.replace("owner@", f"{name}@")) for name in names.values()
@@ -263,7 +263,7 @@ def test_compose_init_script_creates_the_roles_and_the_database(server: str) -> 
     url = server.replace("owner@/postgres?", "{}@/replace_etcd_audit?")
     engine = schema.engine_of(url.format("replace_etcd_owner"))
     AuditStore.open(url.format("replace_etcd_owner")).close()
-    grants.grant(engine, worker="replace_etcd_worker", api="replace_etcd_api", reader=None)
+    schema.grant(engine, worker="replace_etcd_worker", api="replace_etcd_api", reader=None)
     opened = AuditStore.open(url.format("replace_etcd_worker"))
     assert opened.append(Run().whole()) == 4
     opened.close()

@@ -6,34 +6,32 @@ import functools
 import json
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import asdict
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any, Literal, TextIO
 
 import typer
-from pydantic import ValidationError
 from sqlalchemy import make_url
 
-from replace_etcd.audit import grants, history_import, schema
+from replace_etcd.audit import history_import, schema
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
-from replace_etcd.cli import connection, invocation
+from replace_etcd.cli import connection, invocation, requests
 from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
-from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, Until, with_admin_cluster
+from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_option, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
-from replace_etcd.models.invalid import requirement
 from replace_etcd.runtime.text_file import read_text
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption
-from replace_etcd.temporal.service import NotReady, encryption_keys
+from replace_etcd.temporal.service import encryption_keys
 
 app = App(
     help="Show who requested and approved each replacement, what was done, and how it ended."
@@ -41,30 +39,52 @@ app = App(
     no_args_is_help=True,
 )
 
-UserCluster = Annotated[
-    Text, typer.Option(metavar="NAMESPACE", help="Only replacements in this user cluster.")
-]
-Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")]
-Incident = Annotated[Text, typer.Option(help="Only replacements for this incident.")]
-Outcome = Annotated[
-    OutcomeName | None, typer.Option("--outcome", help="Only replacements with this outcome.")
-]
-Person = Annotated[
-    Text, typer.Option(metavar="NAME", help="Only replacements that this person requested or answered.")
-]
-Plans = Annotated[bool, typer.Option("--plans", help="Include plans (dry runs).")]
 Role = Annotated[Text, typer.Option(metavar="NAME")]
+
+
+@dataclass(frozen=True)
+class YearOptions:
+    """The filters of `audit year`."""
+
+    user_cluster: Annotated[
+        Text, typer.Option(metavar="NAMESPACE", help="Only replacements in this user cluster.")
+    ] = None
+    replica: Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")] = None
+    person: Annotated[
+        Text, typer.Option(metavar="NAME", help="Only replacements that this person requested or answered.")
+    ] = None
+    plans: Annotated[bool, typer.Option("--plans", help="Include plans (dry runs).")] = False
+
+    def filters(self) -> Filters:
+        """Validate the filters, and restrict them to the configured admin cluster, if there is one."""
+        admin_cluster = connection.settings().admin_cluster or None
+        return requests.validated_options(Filters, asdict(self) | {"admin_cluster": admin_cluster})
+
+
+@dataclass(frozen=True)
+class ListOptions(YearOptions):
+    """The filters of `audit list` and `audit export`."""
+
+    incident: Annotated[Text, typer.Option(help="Only replacements for this incident.")] = None
+    outcome: Annotated[
+        OutcomeName | None, typer.Option("--outcome", help="Only replacements with this outcome.")
+    ] = None
+    since: Since = None
+    until: Annotated[
+        datetime | None, time_option("Only replacements started before then, or before that long ago.")
+    ] = None
 
 
 def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
     """Like `async_command`, for a function that is not async. In local mode it selects the cluster's audit."""
 
     async def call(options: dict[str, Any]) -> int:
-        if invocation.is_local():
-            from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
+        async with connection.expected_errors():
+            if invocation.is_local():
+                from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
 
-            os.environ["REPLACE_ETCD_AUDIT"] = await local_mode.audit_url(connection.settings())
-        return body(**options)
+                os.environ["REPLACE_ETCD_AUDIT"] = await local_mode.audit_url(connection.settings())
+            return body(**options)
 
     @functools.wraps(body)
     def command(**options: Any) -> None:
@@ -78,14 +98,7 @@ def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
 @_blocking_command
 def list_(
     *,
-    user_cluster: UserCluster = None,
-    replica: Replica = None,
-    incident: Incident = None,
-    outcome: Outcome = None,
-    person: Person = None,
-    since: Since = None,
-    until: Until = None,
-    plans: Plans = False,
+    given: ListOptions,
     limit: Annotated[int, typer.Option(min=1, max=500, help="Maximum number of replacements to list.")] = 50,
     cursor: Annotated[
         Text, typer.Option(help="Cursor of the next page, as printed below the previous page.")
@@ -93,23 +106,13 @@ def list_(
     as_json: AsJson = False,
 ) -> int:
     """List replacements, the newest first, including those that were refused or terminated."""
-    filters = {
-        "user_cluster": user_cluster,
-        "replica": replica,
-        "incident": incident,
-        "outcome": outcome,
-        "person": person,
-        "since": since,
-        "until": until,
-        "plans": plans,
-    }
     with _open_store() as store:
         try:
-            page = store.list(_validated(filters), limit=limit, cursor=cursor)
+            page = store.list(given.filters(), limit=limit, cursor=cursor)
         except BadCursor as error:
             raise CliError(f"--cursor: {error}") from None
     if as_json:
-        _print(page.model_dump_json(indent=2))
+        typer.echo(page.model_dump_json(indent=2))
     else:
         print_page(page, _shown_url())
     return Exit.OK
@@ -123,18 +126,14 @@ def year(
     number: Annotated[
         int | None, typer.Argument(metavar="YEAR", min=2000, max=9998, show_default="this year")
     ] = None,
-    user_cluster: UserCluster = None,
-    replica: Replica = None,
-    person: Person = None,
-    plans: Plans = False,
+    given: YearOptions,
     as_json: AsJson = False,
 ) -> int:
     """Show a year at a glance: a calendar, the outcomes, and the members that were replaced more than once."""
-    filters = {"user_cluster": user_cluster, "replica": replica, "person": person, "plans": plans}
     with _open_store() as store:
-        summary = year_of(store, number or datetime.now(UTC).year, _validated(filters))
+        summary = year_of(store, number or datetime.now(UTC).year, given.filters())
     if as_json:
-        _print(json.dumps(asdict(summary), indent=2))
+        typer.echo(json.dumps(asdict(summary), indent=2))
     else:
         print_year(summary)
     return Exit.OK
@@ -172,10 +171,11 @@ def show(
             f"the audit has no replacement {name} in {_shown_url()}; list all with: replace-etcd audit list --plans"
         )
     if html is not None:
-        _write(html, replacement_page(details))
+        with _opened(html, "--html") as file:
+            file.write(replacement_page(details))
         print_message(f"wrote {html}")
     elif as_json:
-        _print(details.model_dump_json(indent=2))
+        typer.echo(details.model_dump_json(indent=2))
     else:
         print_details(details)
     return Exit.OK
@@ -186,14 +186,7 @@ def show(
 @_blocking_command
 def export(
     *,
-    user_cluster: UserCluster = None,
-    replica: Replica = None,
-    incident: Incident = None,
-    outcome: Outcome = None,
-    person: Person = None,
-    since: Since = None,
-    until: Until = None,
-    plans: Plans = False,
+    given: ListOptions,
     form: Annotated[
         Literal["jsonl", "csv", "excel"],
         typer.Option(
@@ -207,18 +200,8 @@ def export(
     ] = None,
 ) -> int:
     """Export replacements as JSON Lines or CSV."""
-    filters = {
-        "user_cluster": user_cluster,
-        "replica": replica,
-        "incident": incident,
-        "outcome": outcome,
-        "person": person,
-        "since": since,
-        "until": until,
-        "plans": plans,
-    }
-    with _open_store() as store, _opened(output) as file:
-        views = store.each(_validated(filters))
+    with _open_store() as store, _opened(output, "--output") as file:
+        views = store.each(given.filters())
         if form == "excel":
             file.write(BYTE_ORDER_MARK)
         if form in ("csv", "excel"):
@@ -248,7 +231,7 @@ def verify(
     with _open_store() as store:
         found = store.verify(head)
     if as_json:
-        _print(json.dumps(asdict(found), indent=2))
+        typer.echo(json.dumps(asdict(found), indent=2))
     else:
         print_verification(found)
     return Exit.FAILED if found.problems else Exit.OK
@@ -267,14 +250,11 @@ def import_(
     A run that is already in the audit is not changed.
     """
     code = Exit.OK
-    try:
-        encryption = Encryption(encryption_keys())
-    except NotReady as error:
-        raise CliError(str(error)) from None
+    encryption = Encryption(encryption_keys())
     with _open_store() as store:
         for file in files:
             try:
-                _print(f"{file}: {_import(store, read_text(file), encryption)}")
+                typer.echo(f"{file}: {_import(store, read_text(file), encryption)}")
             except history_import.InvalidHistory as error:
                 print_message(f"{file} {error}")
                 code = Exit.BAD_INPUT
@@ -304,29 +284,17 @@ def migrate(
     reader: Role = None,
 ) -> int:
     """Update the schema, and grant privileges to the PostgreSQL roles; no role may change stored events."""
-    with _audit_errors():
-        engine = schema.engine_of(_url())
-        AuditStore.open(_url()).close()
-        granted = grants.grant(engine, worker=worker, api=api, reader=reader)
-    _print(f"the schema is up to date{''.join(f'; {sentence}' for sentence in granted)}")
+    with _open_store():  # which updates the schema
+        granted = schema.grant(schema.engine_of(_url()), worker=worker, api=api, reader=reader)
+    typer.echo(f"the schema is up to date{''.join(f'; {sentence}' for sentence in granted)}")
     return Exit.OK
 
 
 @contextmanager
 def _open_store() -> Iterator[AuditStore]:
-    with _audit_errors():
-        store = AuditStore.open(_url())
-        try:
-            yield store
-        finally:
-            store.close()
-
-
-@contextmanager
-def _audit_errors() -> Iterator[None]:
     try:
-        with waiting_for("the audit database"):
-            yield
+        with waiting_for("the audit database"), closing(AuditStore.open(_url())) as store:
+            yield store
     except AuditUnavailable as error:
         raise CliError(str(error), Exit.FAILED) from None
 
@@ -343,18 +311,8 @@ def _shown_url() -> str:
     return make_url(_url()).set(query={}).render_as_string(hide_password=True)
 
 
-def _validated(filters: Mapping[str, object]) -> Filters:
-    """Validate the filters, and restrict them to the configured admin cluster, if there is one."""
-    admin_cluster = connection.settings().admin_cluster or None
-    try:
-        return Filters.model_validate({**filters, "admin_cluster": admin_cluster})
-    except ValidationError as error:
-        problem = error.errors(include_url=False)[0]
-        raise CliError(f"--{str(problem['loc'][0]).replace('_', '-')}: {requirement(problem)}") from None
-
-
 @contextmanager
-def _opened(output: Path | None) -> Iterator[TextIO]:
+def _opened(output: Path | None, option: str) -> Iterator[TextIO]:
     if output is None:
         yield sys.stdout
         return
@@ -362,15 +320,4 @@ def _opened(output: Path | None) -> Iterator[TextIO]:
         with output.open("w", newline="", encoding="utf-8") as file:
             yield file
     except OSError as error:
-        raise CliError(f"--output: {error}") from None
-
-
-def _write(path: Path, text: str) -> None:
-    try:
-        path.write_text(text)
-    except OSError as error:
-        raise CliError(f"--html: {error}") from None
-
-
-def _print(text: str) -> None:
-    print(text)  # noqa: T201 - no colours, no wrapping
+        raise CliError(f"{option}: {error}") from None

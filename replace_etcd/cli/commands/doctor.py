@@ -11,9 +11,10 @@ from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import Exit, async_command, print_message
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_doctor_report
-from replace_etcd.models.doctor import ID_PREFIX, WORKFLOW_TYPE, DoctorReport, DoctorRequest
+from replace_etcd.models.doctor import DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.temporal import replacements, search_attributes, service
+from replace_etcd.temporal.worker_queries import ask_worker
 
 
 @options.with_temporal_options
@@ -36,16 +37,17 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
             *([] if invocation.is_local() else [await _check_schedule(client)]),  # local mode has no janitor
             worker,
         ]
-        has_worker = worker.verdict is not Verdict.REFUSE
-        if has_worker:
+        report = None
+        if worker.verdict is not Verdict.REFUSE:
             await connection.check_same_cluster(client, request.user_cluster)
-        report = await _ask_for_report(client, request, task_queue) if has_worker else None
+            about = f" and {request.user_cluster}" if request.user_cluster else ""
+            report = await ask_worker(client, task_queue, request, DoctorReport, f"check the worker{about}")
     checks += report.checks if report else []
     if as_json:
         json_output.print_json(json_output.doctor_report(client, task_queue, report, checks))
     else:
         print_doctor_report(report, checks)
-    if not has_worker:
+    if report is None:
         print_message(replacements.no_worker(task_queue))
         return Exit.FAILED
     return Exit.REFUSED if any(check.verdict is Verdict.REFUSE for check in checks) else Exit.OK
@@ -118,11 +120,3 @@ async def check_worker(client: Client, task_queue: str) -> Check:
             way_out="start a worker of this version: replace-etcd worker",
         )
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")
-
-
-async def _ask_for_report(client: Client, request: DoctorRequest, task_queue: str) -> DoctorReport:
-    about = f" and {request.user_cluster}" if request.user_cluster else ""
-    summary = f"check the worker{about}"
-    return await connection.ask_worker(
-        client, task_queue, WORKFLOW_TYPE, request, DoctorReport, id_prefix=ID_PREFIX, summary=summary
-    )

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
 from typing import Annotated
 
 import typer
@@ -27,26 +26,23 @@ from replace_etcd.temporal.any_id import NO_PLAN, literal
 INTERRUPTED = "interrupted"
 MAX_CONCURRENT_REQUESTS = 8
 
-Replica = Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")]
-RequestedBy = Annotated[Text, typer.Option(help="Only replacements that this person requested.")]
-Outcome = Annotated[
-    options.OutcomeName | None, typer.Option(help="Only replacements with this outcome.", show_default=False)
-]
-
 
 @dataclass(frozen=True)
 class Filters:
     """The filters of `list`; the defaults match every replacement."""
 
-    user_cluster: str | None = None
-    replica: str | None = None
-    incident: str | None = None
-    requested_by: str | None = None
-    outcome: str | None = None
-    running: bool = False
-    closed: bool = False
-    since: datetime | None = None
-    plans: bool = True
+    user_cluster: options.UserCluster = None
+    replica: Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")] = None
+    incident: Annotated[Text, typer.Option(help="Only replacements for this incident.")] = None
+    requested_by: Annotated[Text, typer.Option(help="Only replacements that this person requested.")] = None
+    outcome: Annotated[
+        options.OutcomeName | None,
+        typer.Option(help="Only replacements with this outcome.", show_default=False),
+    ] = None
+    running: Annotated[bool, typer.Option("--running", help="Only running replacements.")] = False
+    closed: Annotated[bool, typer.Option("--closed", help="Only replacements that have ended.")] = False
+    since: options.Since = None
+    plans: Annotated[bool, typer.Option("--plans/--no-plans", help="Include plans (dry runs).")] = True
     task_queue: str | None = None
 
 
@@ -54,30 +50,11 @@ class Filters:
 @async_command()
 async def list_replacements(
     *,
-    user_cluster: options.UserCluster = None,
-    replica: Replica = None,
-    incident: Annotated[Text, typer.Option(help="Only replacements for this incident.")] = None,
-    requested_by: RequestedBy = None,
-    outcome: Outcome = None,
-    running_only: Annotated[bool, typer.Option("--running", help="Only running replacements.")] = False,
-    closed_only: Annotated[bool, typer.Option("--closed", help="Only replacements that have ended.")] = False,
-    since: options.Since = None,
-    plans: Annotated[bool, typer.Option("--plans/--no-plans", help="Include plans (dry runs).")] = True,
+    filters: Filters,
     limit: Annotated[int, typer.Option(min=1, help="Maximum number to list, the newest first.")] = 50,
     as_json: options.AsJson = False,
 ) -> int:
     """List running and ended replacements and recoveries, for as long as Temporal keeps them."""
-    filters = Filters(
-        user_cluster=user_cluster,
-        replica=replica,
-        incident=incident,
-        requested_by=requested_by,
-        outcome=outcome,
-        running=running_only,
-        closed=closed_only,
-        since=since,
-        plans=plans,
-    )
     settings = connection.settings()
     if settings.admin_cluster:
         filters = replace(filters, task_queue=settings.task_queue)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -15,36 +16,6 @@ from replace_etcd.cli.options import Text, login_name
 from replace_etcd.cli.render.replacements import print_started
 from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
 
-UserCluster = Annotated[str, typer.Option(metavar="NAMESPACE", help="Namespace of the etcd pods.")]
-StatefulSet = Annotated[
-    Text,
-    typer.Option(
-        metavar="NAME", help="StatefulSet that runs etcd.", show_default="the only etcd StatefulSet"
-    ),
-]
-Source = Annotated[
-    Text, typer.Option(metavar="POD", help="Restore this member's data.", show_default="the newest data")
-]
-FromSnapshot = Annotated[
-    Text,
-    typer.Option(
-        metavar="FILE",
-        help="Restore this snapshot. A shared worker reads it only in its snapshot directory.",
-    ),
-]
-Undo = Annotated[bool, typer.Option("--undo", help="Return to the data from before the last recovery.")]
-DeleteOldData = Annotated[
-    bool, typer.Option("--delete-old-data", help="Delete the data that recoveries have kept on the volumes.")
-]
-DryRun = Annotated[
-    bool,
-    typer.Option(
-        "--dry-run", help="Only show the plan. This starts Pods to read the volumes, and deletes them."
-    ),
-]
-TakeOver = Annotated[
-    Text, typer.Option(metavar="WHY", help="Continue a recovery whose Temporal is gone; say how you know.")
-]
 Confirm = Annotated[
     Text,
     typer.Option(
@@ -57,21 +28,54 @@ Watch = Annotated[
 ]
 
 
+@dataclass(frozen=True)
+class RecoverOptions:
+    """The options that make the request of a recovery."""
+
+    user_cluster: Annotated[str, typer.Option(metavar="NAMESPACE", help="Namespace of the etcd pods.")]
+    stateful_set: Annotated[
+        Text,
+        typer.Option(
+            metavar="NAME", help="StatefulSet that runs etcd.", show_default="the only etcd StatefulSet"
+        ),
+    ] = None
+    source: Annotated[
+        Text, typer.Option(metavar="POD", help="Restore this member's data.", show_default="the newest data")
+    ] = None
+    from_snapshot: Annotated[
+        Text,
+        typer.Option(
+            metavar="FILE",
+            help="Restore this snapshot. A shared worker reads it only in its snapshot directory.",
+        ),
+    ] = None
+    undo: Annotated[
+        bool, typer.Option("--undo", help="Return to the data from before the last recovery.")
+    ] = False
+    delete_old_data: Annotated[
+        bool,
+        typer.Option("--delete-old-data", help="Delete the data that recoveries have kept on the volumes."),
+    ] = False
+    dry_run: Annotated[
+        bool,
+        typer.Option(
+            "--dry-run", help="Only show the plan. This starts Pods to read the volumes, and deletes them."
+        ),
+    ] = False
+    take_over: Annotated[
+        Text,
+        typer.Option(metavar="WHY", help="Continue a recovery whose Temporal is gone; say how you know."),
+    ] = None
+    client_secret: start.ClientSecret = None
+    incident: start.Incident = None
+    requested_by: options.RequestedBy = None
+    reason: Annotated[Text, typer.Option(help="Reason for the recovery, for the audit.")] = None
+
+
 @options.with_temporal_options
 def recover(
     *,
-    user_cluster: UserCluster,
-    stateful_set: StatefulSet = None,
-    source: Source = None,
-    from_snapshot: FromSnapshot = None,
-    undo: Undo = False,
-    delete_old_data: DeleteOldData = False,
-    dry_run: DryRun = False,
-    take_over: TakeOver = None,
-    client_secret: start.ClientSecret = None,
-    incident: start.Incident = None,
-    requested_by: options.RequestedBy = None,
-    reason: Annotated[Text, typer.Option(help="Reason for the recovery, for the audit.")] = None,
+    given: RecoverOptions,
     confirm: Confirm = None,
     watch: Watch = False,
     verbose: start.Verbose = False,
@@ -91,30 +95,17 @@ def recover(
     Exit codes with --watch, or in local mode: 0 recovered, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
     """
-    fields = {
-        "user_cluster": user_cluster,
-        "stateful_set": stateful_set,
-        "source": source,
-        "from_snapshot": from_snapshot,
-        "dry_run": dry_run or None,
-        "take_over": take_over,
-        "client_secret": client_secret,
-        "incident": incident,
-        "requested_by": requested_by or login_name(),
-        "reason": reason,
-    }
-    actions = [Action.UNDO] * undo + [Action.DELETE_OLD_DATA] * delete_old_data
     show = start.Show(watch=watch or confirm is not None, as_json=as_json, verbose=verbose)
     on_interrupt = (
         "interrupted; the same command continues a recovery that has started"
         if invocation.is_local()
         else "stopped watching; a recovery that has started continues"
     )
-    run_command(_recover(fields, actions, show, confirm), on_interrupt=on_interrupt)
+    run_command(_recover(given, show, confirm), on_interrupt=on_interrupt)
 
 
-async def _recover(fields: dict[str, Any], actions: list[Action], show: start.Show, confirm: Text) -> int:
-    request = _request_of(fields, actions, confirm)
+async def _recover(given: RecoverOptions, show: start.Show, confirm: Text) -> int:
+    request = _request_of(given, confirm)
     if invocation.is_local():
         return await start.start_locally(request, show, confirm=confirm)
     if request.dry_run:
@@ -129,21 +120,23 @@ async def _recover(fields: dict[str, Any], actions: list[Action], show: start.Sh
         return await start.follow_on_shared_worker(run, request, show, approver if is_asked_here else None)
 
 
-def _request_of(fields: dict[str, Any], actions: list[Action], confirm: Text) -> RecoveryRequest:
+def _request_of(given: RecoverOptions, confirm: Text) -> RecoveryRequest:
     """The request has only the options that were given, so that the bare command continues any suspended run."""
-    sources = [name for name in ("source", "from_snapshot") if fields[name] is not None]
-    if len(chosen := [*sources, *actions]) > 1:
+    fields = requests.fields_of(given, without=tuple(Action))
+    actions = [Action.UNDO] * given.undo + [Action.DELETE_OLD_DATA] * given.delete_old_data
+    if len(chosen := [*(name for name in ("source", "from_snapshot") if name in fields), *actions]) > 1:
         flags = " and ".join(f"--{name.replace('_', '-')}" for name in chosen)
         raise CliError(f"{flags} exclude each other")
-    given = {name: value for name, value in fields.items() if value is not None}
+    if by := given.requested_by or login_name():
+        fields["requested_by"] = by
     if actions:
-        given["action"] = actions[0]
+        fields["action"] = actions[0]
     if confirm is not None:  # it must not approve the plan of a suspended run that has other options
-        given = {"action": Action.RESTORE, "source": None, "from_snapshot": None, "dry_run": False} | given
+        fields = {"action": Action.RESTORE, "source": None, "from_snapshot": None, "dry_run": False} | fields
         requests.validated(RecoveryApproval, {"approver": "-", "confirm": confirm})
-    if "from_snapshot" in sources and invocation.is_local():
-        given["from_snapshot"] = str(_readable(fields["from_snapshot"]))
-    return requests.validated(RecoveryRequest, given)
+    if given.from_snapshot is not None and invocation.is_local():
+        fields["from_snapshot"] = str(_readable(given.from_snapshot))
+    return requests.validated(RecoveryRequest, fields)
 
 
 def _readable(name: str) -> Path:

@@ -1,17 +1,15 @@
 """`replace-etcd plan` and `start`: replace one failed member, or all failed members of a node or an admin cluster.
 
-In the fields of a request, None stands for an option that was not given. Such a field is not sent, so that the value
-from `--input` or the workflow's default applies.
+An option that was not given is not sent, so that the value from `--input` or the workflow's default applies.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
 import secrets
 import shlex
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -67,24 +65,18 @@ if TYPE_CHECKING:
 
 Run = WorkflowHandle[Any, Any]
 Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
-ONLY_FOR_START = ("reason", "at_once", "require_approval", "dry_run", "yes", "watch")
 ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval", "take_over"}
 NO_NAME = "the command line"
 ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
 FLEET_INTERRUPTED = "stopped watching; replacements that have started continue"
 
 Incident = Annotated[Text, typer.Option(help="Incident or ticket, for the audit.")]
-Reason = Annotated[Text, typer.Option(help="Reason for the replacement, for the audit.")]
-RequireApproval = Annotated[
-    bool, typer.Option("--require-approval", help="After the checks, wait until the plan is approved.")
-]
 Watch = Annotated[
     bool,
     typer.Option(
         "--watch", help="Follow the replacement until it ends, and exit with the code of its outcome."
     ),
 ]
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show the plan, like the command plan.")]
 Yes = Annotated[
     bool,
     typer.Option(
@@ -92,41 +84,6 @@ Yes = Annotated[
     ),
 ]
 Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="List every check, and every step in detail.")]
-OnNode = Annotated[
-    Text,
-    typer.Option(
-        help="With --user-cluster: refuse unless the failed member is on this node."
-        " Without --user-cluster: replace every failed member on this node."
-    ),
-]
-AllFailed = Annotated[
-    bool,
-    typer.Option(
-        "--all-failed", help="Replace every failed member in the admin cluster, under one approval."
-    ),
-]
-AtOnce = Annotated[
-    int | None,
-    typer.Option(help="With several failed members: how many to replace concurrently.", show_default="5"),
-]
-KeepEmptydirData = Annotated[
-    bool, typer.Option("--keep-emptydir-data", help="Refuse to evict pods with emptyDir volumes.")
-]
-ForceDrain = Annotated[
-    bool, typer.Option("--force-drain", help="Also evict pods that no controller would re-create.")
-]
-RequireSnapshot = Annotated[
-    bool,
-    typer.Option("--require-snapshot", help="Refuse if no snapshot of a surviving member can be stored."),
-]
-NewVolume = Annotated[
-    bool,
-    typer.Option(
-        "--new-volume",
-        help="If the member's volume is bound to a dead node, start the member on another node"
-        " with a new volume, and keep the old volume.",
-    ),
-]
 ClientSecret = Annotated[
     Text,
     typer.Option(
@@ -134,14 +91,95 @@ ClientSecret = Annotated[
         help="Secret with the certificate or password of etcd's root, if the worker's settings name several.",
     ),
 ]
-Input = Annotated[
-    Text,
-    typer.Option(
-        "--input",
-        metavar="JSON|@FILE",
-        help="The whole request as a JSON object; other options take precedence.",
-    ),
-]
+
+
+@dataclass(frozen=True)
+class PlanOptions:
+    """The options of `plan`. Most have the name of the request's field that they set."""
+
+    user_cluster: options.UserCluster = None
+    stateful_set: Annotated[
+        Text,
+        typer.Option(
+            metavar="NAME",
+            help="StatefulSet that runs the user cluster's etcd.",
+            show_default="that of --replica, or the only etcd StatefulSet",
+        ),
+    ] = None
+    failed_replica: Annotated[
+        Text,
+        typer.Option(
+            "--replica",
+            metavar="NAME-N",
+            help="Pod of the failed member.",
+            show_default="the only failed member",
+        ),
+    ] = None
+    incident: Incident = None
+    requested_by: options.RequestedBy = None
+    node: Annotated[
+        Text,
+        typer.Option(
+            help="With --user-cluster: refuse unless the failed member is on this node."
+            " Without --user-cluster: replace every failed member on this node."
+        ),
+    ] = None
+    all_failed: Annotated[
+        bool,
+        typer.Option(
+            "--all-failed", help="Replace every failed member in the admin cluster, under one approval."
+        ),
+    ] = False
+    join_as: Annotated[
+        options.JoinAsName | None,
+        typer.Option(help="How the new member joins the cluster.", show_default="auto"),
+    ] = None
+    pod_disruption_budget: options.Pdb = None
+    drain: options.Drain = None
+    keep_emptydir_data: Annotated[
+        bool, typer.Option("--keep-emptydir-data", help="Refuse to evict pods with emptyDir volumes.")
+    ] = False
+    force_drain: Annotated[
+        bool, typer.Option("--force-drain", help="Also evict pods that no controller would re-create.")
+    ] = False
+    require_snapshot: Annotated[
+        bool,
+        typer.Option("--require-snapshot", help="Refuse if no snapshot of a surviving member can be stored."),
+    ] = False
+    new_volume: Annotated[
+        bool,
+        typer.Option(
+            "--new-volume",
+            help="If the member's volume is bound to a dead node, start the member on another node"
+            " with a new volume, and keep the old volume.",
+        ),
+    ] = False
+    client_secret: ClientSecret = None
+    input_text: Annotated[
+        Text,
+        typer.Option(
+            "--input",
+            metavar="JSON|@FILE",
+            help="The whole request as a JSON object; other options take precedence.",
+        ),
+    ] = None
+
+
+@dataclass(frozen=True)
+class StartOptions(PlanOptions):
+    """Adds the options that matter only once something is changed."""
+
+    reason: Annotated[Text, typer.Option(help="Reason for the replacement, for the audit.")] = None
+    at_once: Annotated[
+        int | None,
+        typer.Option(help="With several failed members: how many to replace concurrently.", show_default="5"),
+    ] = None
+    require_approval: Annotated[
+        bool, typer.Option("--require-approval", help="After the checks, wait until the plan is approved.")
+    ] = False
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the plan, like the command plan.")] = (
+        False
+    )
 
 
 @dataclass(frozen=True)
@@ -161,26 +199,7 @@ class Show:
 @options.with_temporal_options
 def start(
     *,
-    user_cluster: options.UserCluster = None,
-    stateful_set: options.StatefulSet = None,
-    replica: options.Replica = None,
-    incident: Incident = None,
-    requested_by: options.RequestedBy = None,
-    reason: Reason = None,
-    node: OnNode = None,
-    all_failed: AllFailed = False,
-    at_once: AtOnce = None,
-    require_approval: RequireApproval = False,
-    join_as: options.JoinAs = None,
-    pdb: options.Pdb = None,
-    drain: options.Drain = None,
-    keep_emptydir_data: KeepEmptydirData = False,
-    force_drain: ForceDrain = False,
-    require_snapshot: RequireSnapshot = False,
-    new_volume: NewVolume = False,
-    client_secret: ClientSecret = None,
-    input_text: Input = None,
-    dry_run: DryRun = False,
+    given: StartOptions,
     yes: Yes = False,
     watch: Watch = False,
     verbose: Verbose = False,
@@ -200,68 +219,42 @@ def start(
     Exit codes with --watch, or in local mode: 0 replaced, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
     """
-    fields = {
-        "user_cluster": user_cluster,
-        "stateful_set": stateful_set,
-        "failed_replica": replica,
-        "incident": incident,
-        "requested_by": requested_by,
-        "reason": reason,
-        "node": node,
-        "at_once": at_once,
-        "require_approval": require_approval or None,
-        "join_as": join_as,
-        "pod_disruption_budget": pdb,
-        "drain": drain,
-        "force_drain": force_drain or None,
-        "require_snapshot": require_snapshot or None,
-        "new_volume": new_volume or None,
-        "client_secret": client_secret,
-        "delete_emptydir_data": False if keep_emptydir_data else None,
-        "dry_run": dry_run or None,
-    }
+    fields = requests.fields_of(given, without=("all_failed", "keep_emptydir_data", "input_text"))
+    if given.keep_emptydir_data:
+        fields["delete_emptydir_data"] = False
     show = Show(watch=watch, as_json=as_json, verbose=verbose)
-    is_fleet = all_failed or _names_only_a_node(node, user_cluster, input_text)
-    if dry_run:
+    # `--input` is assumed to name a user cluster.
+    is_fleet = given.all_failed or (
+        bool(given.node) and given.user_cluster is None and given.input_text is None
+    )
+    if given.dry_run:
         on_interrupt = "stopped waiting; a plan changes nothing"
     elif invocation.is_local():
         on_interrupt = "interrupted; the same command continues a replacement that has started"
     else:
         on_interrupt = FLEET_INTERRUPTED if is_fleet else ONE_INTERRUPTED
-    run_command(_start(input_text, fields, show, is_fleet=is_fleet, yes=yes), on_interrupt=on_interrupt)
+    run_command(_start(given.input_text, fields, show, is_fleet=is_fleet, yes=yes), on_interrupt=on_interrupt)
 
 
 @options.with_temporal_options
-def plan(**given: Any) -> None:
+def plan(*, given: PlanOptions, verbose: Verbose = False, as_json: options.AsJson = False) -> None:
     """Show the diagnosis, the steps, and the checks that refuse or warn; changes nothing.
 
     A plan can also be made while a replacement is running. Exit codes: 0 no check
     refuses, 1 no worker, 2 bad input, 3 a start would be refused.
     """
-    start(**given, dry_run=True)
-
-
-# `plan` has the options of `start`, without those that matter only once something is changed.
-plan.__signature__ = inspect.Signature(  # type: ignore[attr-defined]
-    [each for name, each in inspect.signature(start).parameters.items() if name not in ONLY_FOR_START]
-)
-plan.__annotations__ = start.__annotations__
-
-
-def _names_only_a_node(node: Text, user_cluster: Text, input_text: Text) -> bool:
-    """Whether the options select every failed member of a node. `--input` is assumed to name a user cluster."""
-    return bool(node) and user_cluster is None and input_text is None
+    start(given=StartOptions(**asdict(given), dry_run=True), verbose=verbose, as_json=as_json)
 
 
 async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fleet: bool, yes: bool) -> int:
     """Start the workflow; return the exit code of its outcome if the command waits for that."""
     request = (requests.fleet_request_of if is_fleet else requests.request_of)(input_text, fields)
-    if fields["dry_run"] or (request.dry_run and (is_fleet or invocation.is_local())):
+    if "dry_run" in fields or (request.dry_run and (is_fleet or invocation.is_local())):
         return await wait_for_plan(request, show)
     if invocation.is_local():
         return await start_locally(request, show, yes=yes)
     # Whoever gives --require-approval wants a person to approve, so --yes does not answer that.
-    for_a_person = fields["require_approval"] or getattr(request, "require_approval", False)
+    for_a_person = "require_approval" in fields or getattr(request, "require_approval", False)
     asks = plugin_asks() and not request.dry_run and not (yes and for_a_person)
     if asks and isinstance(request, ReplacementRequest):
         request = request.model_copy(update={"require_approval": True})

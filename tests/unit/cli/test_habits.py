@@ -4,6 +4,7 @@ import functools
 import json
 import os
 import shlex
+from dataclasses import asdict, is_dataclass
 from datetime import UTC, datetime, timedelta
 from importlib.metadata import version
 from unittest import mock
@@ -46,7 +47,11 @@ def recorders():
     seen, complete, build = {}, common_options.with_common_options, _LazyCommands.__getitem__
 
     def with_recorder(command, **more):
-        return complete(functools.wraps(command)(lambda **given: seen.update(given)), **more)
+        def record(**given):
+            for name, value in given.items():
+                seen.update(asdict(value) if is_dataclass(value) else {name: value})
+
+        return complete(functools.wraps(command)(record), **more)
 
     @functools.cache
     def recorder(name, _program):

@@ -46,6 +46,9 @@ class Screen:
             Narrator(console, clock=lambda: 12.0), now=lambda: self.now, workflow_id=WORKFLOW_ID
         )
 
+    def clock(self) -> float:
+        return self.now.timestamp()
+
     def show(self, *states: Progress | None, attempt: AttemptStatus | None = None) -> str:
         with self.view:
             for state in states:
@@ -103,7 +106,7 @@ def test_a_step_that_failed_says_why() -> None:
 
 def after_a_silence(screen: Screen, *states: Progress | None, attempt: AttemptStatus | None = None) -> str:
     """What the view prints if nothing is written for 9 s after these states."""
-    silence = Silence(clock=lambda: screen.now.timestamp())
+    silence = Silence(screen.clock)
     with screen.view:
         for state in states:
             screen.view.update(state, attempt)
@@ -197,7 +200,7 @@ def test_last_heartbeat_is_shown_with_its_progress_and_age() -> None:
 def test_log_does_not_get_a_line_for_every_heartbeat() -> None:
     screen = Screen()
     running = Progress(phase=Phase.REJOINING, current="promote_member", current_since=START)
-    silence = Silence(clock=lambda: screen.now.timestamp())
+    silence = Silence(screen.clock)
     with screen.view:
         for second in range(14):
             screen.now = START + timedelta(seconds=second)

@@ -21,9 +21,7 @@ async def test_same_query_uses_the_same_run() -> None:
     async def ask(*, shared: bool, **filters: Any) -> None:
         client: Any = Recorder()
         request = SurveyRequest(**filters)
-        await ask_worker(
-            client, "queue", "SurveyEtcd", request, Survey, id_prefix="s.", summary="", shared=shared
-        )
+        await ask_worker(client, "queue", request, Survey, "", shared_prefix="s." if shared else "")
 
     for shared in (True, True, False, False):
         await ask(shared=shared, failed=True)

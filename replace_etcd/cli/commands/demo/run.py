@@ -60,7 +60,7 @@ async def run_demo(options: DemoOptions) -> int:
             narrator.say(line)
     async with (
         lab_errors(),
-        connection.temporal_errors(),
+        connection.expected_errors(),
         running_system(lab, task_queue, narrator, keeps_snapshots=options.fault == "quorum") as system,
     ):
         for line in await programs.describe(lab, await system.lab.status()):
