@@ -23,7 +23,7 @@ from benchmarks.processes import busy_seconds, cpu_seconds, memory_mib
 from benchmarks.say import say
 from lab.processes import Component
 from lab.temporal_server import TemporalServer
-from replace_etcd.cli.commands.demo.worker import worker_process
+from replace_etcd.cli.commands.demo.system import worker_process
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Survey, SurveyRequest

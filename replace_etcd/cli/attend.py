@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
@@ -29,6 +29,7 @@ from replace_etcd.models.result import Progress, Step
 from replace_etcd.runs import answers
 from replace_etcd.runs.answers import APPROVAL
 from replace_etcd.runs.phases import Changes, Standing
+from replace_etcd.runtime.gather import first_of
 from replace_etcd.temporal import replacements, search_attributes
 
 if TYPE_CHECKING:
@@ -169,7 +170,7 @@ class Attendant:
         with self._catching_signals():
             while True:
                 await self._start_worker(first)
-                ending = await _first_of(self._follow_all(), self._signals.get(), self._watch_machine())
+                ending = await first_of(self._follow_all(), self._signals.get(), self._watch_machine())
                 if isinstance(ending, replacements.Ending):
                     self._session.state.forget_queue(self._run.task_queue)
                     self._session.remove_links(self._run.id)
@@ -362,7 +363,7 @@ class Attendant:
             )
             offered |= {"continue": "go on", "later": "exit now; the same command continues from here"}
             with suppress(terminal.NoAnswer):
-                choice = str(await _first_of(terminal.choose(offered), self._signals.get()))
+                choice = str(await first_of(terminal.choose(offered), self._signals.get()))
         if choice == "rollback":
             return lambda: self.stop(SignedReason(by=self._by, reason="Ctrl-C"))
         if choice == "continue":
@@ -384,7 +385,7 @@ async def _ask(
 
     with view.paused():
         asking = questions.ask(PROCEDURES[run.workflow_type], asked, by)
-        reply: Answer | Progress | None = await _first_of(asking, answered_elsewhere())
+        reply: Answer | Progress | None = await first_of(asking, answered_elsewhere())
     return reply
 
 
@@ -406,15 +407,3 @@ async def _send(client: Client, run: Run, answer: Answer) -> bool:
 
 def _children_of(run: Run | None) -> list[str]:
     return [child.workflow_id for child in run.raw_description.pending_children] if run else []
-
-
-async def _first_of(*coroutines: Coroutine[Any, Any, Any]) -> Any:
-    """The result of the coroutine that ends first; the others are cancelled."""
-    tasks = [asyncio.create_task(each) for each in coroutines]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
-    return next(task for task in tasks if task in done).result()

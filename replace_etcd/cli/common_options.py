@@ -138,12 +138,10 @@ class _UserCluster:
             else:
                 chosen = None  # as in kubectl, -A overrides -n
         elif chosen is None and is_kubectl and not any(map(given.get, ("all_failed", "node", "input_text"))):
-            chosen = _namespace_of_context()
-            invocation.note_namespace_of_context(chosen)
+            chosen = invocation.current.namespace_of_context = _namespace_of_context()
         if chosen is None and self._is_required:
             raise CliError("the user cluster is missing; give its namespace as the argument")
-        if chosen is not None:
-            invocation.note_user_cluster()
+        invocation.current.has_user_cluster = chosen is not None
         given[self._name] = chosen
 
 
@@ -199,7 +197,7 @@ def _local_option() -> Any:
     def set_local(value: bool) -> bool:
         if value:
             os.environ[invocation.LOCAL] = "1"
-            invocation.note_selector("--local")
+            invocation.current.selectors["--local"] = ["--local"]
         return value
 
     text = (
@@ -218,7 +216,7 @@ def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
                 with suppress(KeyError):  # that task queue belongs to the admin cluster of the environment
                     del os.environ["REPLACE_ETCD_TASK_QUEUE"]
             os.environ[variable] = value
-            invocation.note_selector(flags[0], value)
+            invocation.current.selectors[flags[0]] = [flags[0], value]
         return value
 
     return Annotated[
@@ -238,7 +236,7 @@ def _check_selectors(reach: Reach) -> None:
     """Refuse an option that would be ignored: the command would then act on another cluster than the user selected."""
     if Reach.LOCAL not in reach or Reach.KUBERNETES in reach:
         return
-    typed = [option for option in invocation.selectors() if option != "--local"]
+    typed = [option for option in invocation.current.selectors if option != "--local"]
     if invocation.is_local():
         if ignored := [option for option in typed if option not in KUBECONFIG_OPTIONS]:
             raise CliError(f"{ignored[0]} selects a shared Temporal, but this command runs locally")

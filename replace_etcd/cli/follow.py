@@ -11,10 +11,9 @@ from temporalio.service import RPCError
 
 from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.exits import exit_code, print_message
-from replace_etcd.cli.render import json_output
-from replace_etcd.cli.render.progress import Narrator, ProgressView, ReplicaProgress
-from replace_etcd.cli.render.replacements import print_ending
+from replace_etcd.cli.render.progress import ProgressView, ReplicaProgress
 from replace_etcd.models.result import Progress
+from replace_etcd.runtime.gather import first_of
 from replace_etcd.temporal import any_id, replacements
 
 POLL_SECONDS = 0.3
@@ -38,14 +37,7 @@ async def follow(
     With `only_approval`, `on_progress` answers no other question, so the view prints the commands for those.
     """
     end = retry_during_outage(run, lambda: replacements.ending(run), view.say)
-    tasks = {asyncio.create_task(end), asyncio.create_task(_poll(run, view, on_progress, only_approval))}
-    try:
-        (first, *_), _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        ending: replacements.Ending = first.result()  # the polling task ends only by raising
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
+    ending: replacements.Ending = await first_of(end, _poll(run, view, on_progress, only_approval))
     if ending.result is not None:
         view.finished(ending.result.steps)
     return ending
@@ -96,25 +88,6 @@ async def _progress_of_replicas(
 def _handle(beside: replacements.Handle, workflow_id: str, run_id: str | None) -> replacements.Handle:
     """The handle of another run on the same Temporal; the SDK has no public name for a handle's client."""
     return replacements.handle(beside._client, workflow_id, run_id)
-
-
-async def follow_to_exit_code(
-    run: replacements.Handle,
-    narrator: Narrator,
-    *,
-    as_json: bool,
-    verbose: bool = False,
-    on_progress: OnProgress | None = None,
-    workflow_type: str = "",
-) -> int:
-    """Follow the run, print its outcome, and return the exit code for that outcome."""
-    with ProgressView(narrator, workflow_id=run.id, workflow_type=workflow_type, verbose=verbose) as view:
-        ending = await follow(run, view, on_progress)
-    if as_json:
-        json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))
-    else:
-        print_ending(narrator.console, ending, verbose=verbose)
-    return report_ending(ending)
 
 
 def report_ending(ending: replacements.Ending) -> int:

@@ -36,60 +36,38 @@ _KUBECTL = re.compile(
 
 
 @dataclass
-class _Invocation:
+class Invocation:
+    """What is known of the call. `common_options` completes it while the options are parsed."""
+
     program: str = PROGRAM
     words: list[str] = field(default_factory=list)
+    """The arguments as the user typed them, without the program."""
     selectors: dict[str, list[str]] = field(default_factory=dict)
-    """The typed options that select the cluster or the Temporal, by name."""
+    """The typed options that select the cluster or the Temporal, by name; every following command repeats them."""
     has_user_cluster: bool = False
     namespace_of_context: str = ""
     """The user cluster, if the plugin has taken it from the context."""
 
 
-_current = _Invocation()
+current = Invocation()
 
 
 def begin(program: str, typed: list[str] | None) -> None:
     """Note the entry point and the arguments, before they are parsed."""
-    _current.program, _current.selectors, _current.has_user_cluster = program, {}, False
-    _current.namespace_of_context = ""
-    _current.words = list(sys.argv[1:] if typed is None else typed)
-
-
-def note_selector(option: str, *value: str) -> None:
-    """Note an option that every following command must repeat, such as `--context`."""
-    _current.selectors[option] = [option, *value]
-
-
-def note_user_cluster() -> None:
-    """Note that a user cluster was given, so `-n` was not mistaken for it."""
-    _current.has_user_cluster = True
-
-
-def note_namespace_of_context(namespace: str) -> None:
-    """Note that no user cluster was typed, and that the context has supplied this one."""
-    _current.namespace_of_context = namespace
-
-
-def selectors() -> list[str]:
-    """The typed options that select the cluster or the Temporal."""
-    return list(_current.selectors)
+    current.program, current.selectors, current.has_user_cluster = program, {}, False
+    current.namespace_of_context = ""
+    current.words = list(sys.argv[1:] if typed is None else typed)
 
 
 def with_namespace_hint(error: str) -> str:
     """Add a hint to an error if `-n`, which is Temporal's namespace, may have been meant as kubectl's `-n`."""
-    if _current.has_user_cluster or "--namespace" not in _current.selectors:
+    if current.has_user_cluster or "--namespace" not in current.selectors:
         return error
-    name = shlex.quote(_current.selectors["--namespace"][1])
+    name = shlex.quote(current.selectors["--namespace"][1])
     return (
         f"{error}\nIn {PROGRAM}, -n is Temporal's namespace. If {name} is a Kubernetes namespace, write instead:"
         f"\n  --user-cluster {name}"
     )
-
-
-def words() -> list[str]:
-    """The arguments as the user typed them, without the program."""
-    return list(_current.words)
 
 
 def command() -> str:
@@ -99,13 +77,13 @@ def command() -> str:
 
 def without_kubectl(*more: str) -> str:
     """The plugin's typed command for `replace-etcd`, which has no context, and whose `-n` is Temporal's."""
-    namespace = ["--user-cluster", _current.namespace_of_context] if _current.namespace_of_context else []
+    namespace = ["--user-cluster", current.namespace_of_context] if current.namespace_of_context else []
     return shlex.join([PROGRAM, *_without_kubectls_options(), *namespace, *more])
 
 
 def _without_kubectls_options() -> list[str]:
     """The typed words without `--kubeconfig` and `--context`, and with `-n` and `-A` spelled out at the end."""
-    typed, kept, moved = iter(_current.words), [], []
+    typed, kept, moved = iter(current.words), [], []
     for word in typed:
         option, equals, value = word.partition("=")
         if re.match("-n[^=]", word):
@@ -120,14 +98,9 @@ def _without_kubectls_options() -> list[str]:
     return [*kept, *moved]
 
 
-def program() -> str:
-    """`replace-etcd` or `kubectl replace-etcd`."""
-    return _current.program
-
-
 def is_kubectl() -> bool:
     """Whether the command runs as a kubectl plugin."""
-    return _current.program == KUBECTL
+    return current.program == KUBECTL
 
 
 def is_local() -> bool:
@@ -159,11 +132,11 @@ def as_typed(text: str) -> str:
 def _kubectl() -> str:
     """kubectl with the options for this invocation's cluster, which need not be the current context."""
     context = os.environ.get("REPLACE_ETCD_CONTEXT")
-    chosen = [*_current.selectors.get("--kubeconfig", []), *(["--context", context] if context else [])]
+    chosen = [*current.selectors.get("--kubeconfig", []), *(["--context", context] if context else [])]
     return shlex.join(["kubectl", *chosen])
 
 
 def _rewrite(found: re.Match[str]) -> str:
-    typed = [each for option, each in _current.selectors.items() if option not in found["rest"].split()]
+    typed = [each for option, each in current.selectors.items() if option not in found["rest"].split()]
     rest = found["rest"].replace(" --user-cluster ", " -n ") if is_kubectl() else found["rest"]
-    return " ".join([_current.program, *map(shlex.join, typed), found["command"]]) + as_typed(rest)
+    return " ".join([current.program, *map(shlex.join, typed), found["command"]]) + as_typed(rest)

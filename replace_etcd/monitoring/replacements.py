@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
+from temporalio.client import Client, WorkflowExecution
 
 from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as WHOLE_NODE
 from replace_etcd.models.phase import Phase
@@ -18,13 +18,12 @@ from replace_etcd.monitoring.figures import DAY, Run, figures
 from replace_etcd.monitoring.gauges import Reading
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.any_id import NO_PLAN, literal
-from replace_etcd.temporal.search_attributes import OUTCOME, PHASE, USER_CLUSTER
+from replace_etcd.temporal.search_attributes import PHASE, USER_CLUSTER
 
 MAX_ENDED = 1000
 MAX_QUERIED = 100
 """At most this many running replacements are queried for their progress, the oldest first."""
 CONCURRENT_QUERIES = 8
-TERMINATED_OR_TIMED_OUT = (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
 
 
 class ReplacementMetrics:
@@ -82,9 +81,7 @@ class ReplacementMetrics:
 
 def _run(run: WorkflowExecution, steps: Sequence[Step]) -> Run:
     attributes = run.typed_search_attributes
-    outcome = attributes.get(OUTCOME)  # missing where the input was invalid
-    if run.status in TERMINATED_OR_TIMED_OUT:
-        outcome = Outcome.INTERRUPTED
+    outcome = replacements.outcome_of(run)
     return Run(
         workflow_id=run.id,
         started_at=run.start_time,

@@ -1,10 +1,10 @@
-"""A variant of `asyncio.gather` that cancels the other tasks when one task fails.
+"""Runs tasks concurrently, and cancels the other tasks when one task fails or, for `first_of`, ends.
 
 Otherwise a failed step would keep querying etcd or evicting pods while its next attempt runs.
 """
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Coroutine
 from typing import Any, TypeVar, overload
 
 A = TypeVar("A")
@@ -34,3 +34,15 @@ async def gather(*works: Work[Any]) -> tuple[Any, ...]:
         first = errors.exceptions[0]
         raise first from first.__cause__
     return tuple(task.result() for task in tasks)
+
+
+async def first_of(*works: Awaitable[Any]) -> Any:
+    """The result of the work that ends first; the others are cancelled."""
+    tasks = [asyncio.ensure_future(each) for each in works]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+    return next(task for task in tasks if task in done).result()

@@ -26,6 +26,7 @@ from temporalio.client import (
     Client,
     WorkflowExecution,
     WorkflowExecutionDescription,
+    WorkflowExecutionStatus,
     WorkflowFailureError,
     WorkflowHandle,
     WorkflowQueryFailedError,
@@ -59,7 +60,7 @@ from replace_etcd.temporal.admin_clusters import (
     prefix_of,
     type_of,
 )
-from replace_etcd.temporal.search_attributes import FAILED_REPLICA, PHASE, REQUESTED_BY
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
 
 WORKFLOW = REPLACEMENT_TYPE
@@ -293,6 +294,12 @@ def no_worker_for_waits(task_queue: str) -> str:
         f"no worker polls the task queue {waits_of(task_queue)}, so the replacement will stop at its first step that"
         " waits; start a worker of this version"
     )
+
+
+def outcome_of(run: WorkflowExecution) -> str | None:
+    """The outcome of a listed run. A terminated run could not set it, and a run with invalid input has none."""
+    is_terminated = run.status in (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
+    return Outcome.INTERRUPTED.value if is_terminated else run.typed_search_attributes.get(OUTCOME)
 
 
 async def progress(run: Handle) -> Progress | None:

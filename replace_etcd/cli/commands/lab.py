@@ -10,33 +10,31 @@ from __future__ import annotations
 import asyncio
 import shlex
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal, NoReturn
+from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
 
 import typer
-from pydantic import ValidationError
+from rich.table import Table
 
-from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
+from replace_etcd.cli import requests
+from replace_etcd.cli.exits import AsyncBody, CliError, Exit, async_command
 from replace_etcd.cli.options import (
     AsJson,
     ControlPlane,
     DatabaseSize,
     Etcd,
     Fault,
-    FaultName,
     LabChoice,
     PodManagement,
     Shape,
 )
 from replace_etcd.cli.render.help import App
-from replace_etcd.cli.render.lab import print_lab_status
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.text import new_console
-from replace_etcd.models.invalid import requirement
 from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 
 if TYPE_CHECKING:
@@ -44,6 +42,7 @@ if TYPE_CHECKING:
     from lab.layout import Layout
     from lab.options import LabOptions
 
+Body = TypeVar("Body", bound=AsyncBody)
 INSTALLED_EXTRAS = Path(__file__).parents[2] / "extras"
 LAB_PACKAGES = {"jsonpatch": "jsonpatch", "trustme": "trustme", "yaml": "pyyaml"}
 """The lab's dependencies, by module. etcd and the Temporal CLI are not listed: they need not come from a package."""
@@ -67,76 +66,25 @@ Directory = Annotated[
 ]
 
 
-@app.command()
-def up(
-    *,
-    directory: Directory,
-    etcd: Etcd = None,
-    kubernetes: ControlPlane = "simulated",
-    database_size: DatabaseSize = "0",
-    pod_management: PodManagement = "OrderedReady",
-    shape: Shape = None,
-    nodes: Annotated[
-        Literal["simulated", "real"],
-        typer.Option(
-            help="Kind of nodes; real nodes run the kubelet, kube-proxy and containerd, and need root."
-        ),
-    ] = "simulated",
-    spare_nodes: Annotated[
-        int,
-        typer.Option(min=0, max=4, metavar="NUMBER", help="Additional nodes, each with an unused volume."),
-    ] = 0,
-) -> None:
-    """Run a lab until Ctrl-C, which stops everything."""
-    require_lab()
-    choice = LabChoice(etcd, kubernetes, database_size, pod_management, shape)
-    run_command(run_lab(directory, choice, nodes, spare_nodes), on_interrupt="stopping the lab")
+def _command(name: str, on_interrupt: str = "interrupted") -> Callable[[Body], Body]:
+    """Register an async function as a command, and leave the function as it is."""
 
+    def register(body: Body) -> Body:
+        app.command(name)(async_command(on_interrupt)(body))
+        return body
 
-@app.command("break")
-def break_(
-    *,
-    directory: Directory,
-    replica: Annotated[
-        str | None,
-        typer.Argument(metavar="REPLICA", help="Pod of the member, or leader.", show_default=False),
-    ] = None,
-    node: Annotated[str | None, typer.Option(metavar="NAME", help="Turn off this node instead.")] = None,
-    fault: Fault = "corrupt-wal",
-) -> None:
-    """Destroy a member of a running lab, or turn off a node."""
-    require_lab()
-    run_command(break_lab(directory, replica, node, fault))
-
-
-@app.command("power-on")
-def power_on(
-    *,
-    directory: Directory,
-    node: Annotated[str, typer.Argument(metavar="NODE", help="Node that was turned off with lab break.")],
-) -> None:
-    """Turn on a node of a running lab again."""
-    require_lab()
-    run_command(turn_on(directory, node))
-
-
-@app.command()
-def status(*, directory: Directory, as_json: AsJson = False) -> None:
-    """Show the members, pods and nodes of a running lab."""
-    require_lab()
-    run_command(print_status(directory, as_json=as_json))
+    return register
 
 
 def require_lab() -> None:
-    """Make the package `lab` importable; exit with a message if one of its dependencies is missing.
+    """Make the package `lab` importable; raise `CliError` if one of its dependencies is missing.
 
     A checkout has `lab` at its top level. An installation has it in a directory outside the import path, because the
     name is so common that it could hide another package.
     """
     missing = [package for module, package in LAB_PACKAGES.items() if find_spec(module) is None]
     if missing:
-        print_message(f"the lab needs {', '.join(missing)}: install replace-etcd[lab]")
-        raise typer.Exit(Exit.BAD_INPUT)
+        raise CliError(f"the lab needs {', '.join(missing)}: install replace-etcd[lab]")
     if INSTALLED_EXTRAS.is_dir() and str(INSTALLED_EXTRAS) not in sys.path:
         sys.path.insert(0, str(INSTALLED_EXTRAS))
 
@@ -146,12 +94,7 @@ def lab_options(choice: LabChoice) -> LabOptions:
     from lab.options import LabOptions
 
     given = asdict(choice) | {"etcd": choice.etcd.resolve() if choice.etcd else None}
-    try:
-        return LabOptions.model_validate(given)
-    except ValidationError as error:
-        problem = error.errors(include_url=False)[0]
-        option = str(problem["loc"][0]).replace("_", "-")
-        raise CliError(f"--{option}: {requirement(problem)}") from None
+    return requests.validated_options(LabOptions, given)
 
 
 @asynccontextmanager
@@ -170,16 +113,38 @@ async def lab_errors() -> AsyncIterator[None]:
 @asynccontextmanager
 async def _connect(directory: Path) -> AsyncIterator[LabClient]:
     """Connect to the lab that runs in the directory."""
+    require_lab()
     from lab.client import LabClient
 
     async with lab_errors(), LabClient(directory) as lab:
         yield lab
 
 
-async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", spare_nodes: int = 0) -> int:
-    """Run a lab until Ctrl-C, or until the lab fails."""
+@_command("up", "stopping the lab")
+async def run_lab(
+    *,
+    directory: Directory,
+    etcd: Etcd = None,
+    kubernetes: ControlPlane = "simulated",
+    database_size: DatabaseSize = "0",
+    pod_management: PodManagement = "OrderedReady",
+    shape: Shape = None,
+    nodes: Annotated[
+        Literal["simulated", "real"],
+        typer.Option(
+            help="Kind of nodes; real nodes run the kubelet, kube-proxy and containerd, and need root."
+        ),
+    ] = "simulated",
+    spare_nodes: Annotated[
+        int,
+        typer.Option(min=0, max=4, metavar="NUMBER", help="Additional nodes, each with an unused volume."),
+    ] = 0,
+) -> int:
+    """Run a lab until Ctrl-C, which stops everything."""
+    require_lab()
     from lab.runner import running_lab
 
+    choice = LabChoice(etcd, kubernetes, database_size, pod_management, shape)
     narrator = Narrator(new_console())
     options = lab_options(choice).model_copy(
         update={**ROOM_ELSEWHERE, "nodes": nodes, "spare_nodes": spare_nodes}
@@ -189,7 +154,9 @@ async def run_lab(directory: Path, choice: LabChoice, nodes: str = "simulated", 
         narrator.say(f"the lab is ready: etcd {status.etcd}, Kubernetes {status.kubernetes}")
         narrator.console.print(usage(lab.layout, options), markup=False, soft_wrap=True)
         with suppress(asyncio.CancelledError), waiting_for_a_person():
-            await _poll_until_lab_fails(lab)
+            while True:
+                await lab.status()  # raises `LabError` once the lab has ended
+                await asyncio.sleep(POLL_SECONDS)
     return Exit.OK
 
 
@@ -243,14 +210,16 @@ def _environment(layout: Layout) -> list[str]:
     return activate + [f"export {name}={shlex.quote(str(value))}" for name, value in variables.items()]
 
 
-async def _poll_until_lab_fails(lab: LabClient) -> NoReturn:
-    """Request the lab's status periodically; the request raises `LabError` once the lab has ended."""
-    while True:
-        await lab.status()
-        await asyncio.sleep(POLL_SECONDS)
-
-
-async def break_lab(directory: Path, replica: str | None, node: str | None, fault: FaultName) -> int:
+@_command("break")
+async def break_lab(
+    directory: Directory,
+    replica: Annotated[
+        str | None,
+        typer.Argument(metavar="REPLICA", help="Pod of the member, or leader.", show_default=False),
+    ] = None,
+    node: Annotated[str | None, typer.Option(metavar="NAME", help="Turn off this node instead.")] = None,
+    fault: Fault = "corrupt-wal",
+) -> int:
     """Destroy a member of a running lab, or turn off a node."""
     if (replica is None) == (node is None):
         raise CliError("name the pod of a member, or a node with --node")
@@ -273,7 +242,11 @@ async def _turn_off(lab: LabClient, node: str) -> None:
     _print(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")
 
 
-async def turn_on(directory: Path, node: str) -> int:
+@_command("power-on")
+async def turn_on(
+    directory: Directory,
+    node: Annotated[str, typer.Argument(metavar="NODE", help="Node that was turned off with lab break.")],
+) -> int:
     """Turn on a node of a running lab again."""
     async with _connect(directory) as lab:
         await lab.power_on(node)
@@ -285,12 +258,32 @@ def _print(text: str) -> None:
     new_console().print(text, markup=False, soft_wrap=True)
 
 
-async def print_status(directory: Path, *, as_json: bool) -> int:
-    """Print the members, pods and nodes of a running lab."""
+@_command("status")
+async def print_status(directory: Directory, *, as_json: AsJson = False) -> int:
+    """Show the members, pods and nodes of a running lab."""
     async with _connect(directory) as lab:
         status = await lab.status()
     if as_json:
         print(status.model_dump_json(indent=2))  # noqa: T201 - no colours, no wrapping
-    else:
-        print_lab_status(new_console(), status)
+        return Exit.OK
+    console = new_console()
+    destroyed = f"; {status.failed} was destroyed: {status.fault}" if status.failed else ""
+    console.print(f"etcd {status.etcd}, Kubernetes {status.kubernetes}{destroyed}", markup=False)
+    members = Table("MEMBER", "ID", "STATE", box=None, pad_edge=False)
+    for member in status.members:
+        state = ["learner" if member.learner else "voter", "healthy" if member.healthy else "not healthy"]
+        state += ["leader"] if member.name == status.leader else []
+        members.add_row(member.name or "(not started)", member.id, ", ".join(state))
+    pods = Table("POD", "NODE", "STATE", "RESTARTS", box=None, pad_edge=False)
+    for pod in status.pods:
+        pods.add_row(
+            pod.name, pod.node, "Ready" if pod.ready else f"{pod.phase}, not Ready", str(pod.restarts)
+        )
+    nodes = Table("NODE", "STATE", box=None, pad_edge=False)
+    for node, ready in status.nodes.items():
+        turned_off = ", turned off" if node in status.off else ""
+        nodes.add_row(node, ("Ready" if ready else "not Ready") + turned_off)
+    for table in (members, pods, nodes):
+        console.print(table)
+        console.print()
     return Exit.OK

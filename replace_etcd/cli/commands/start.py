@@ -38,12 +38,7 @@ from replace_etcd.cli.options import Text
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
-from replace_etcd.cli.render.replacements import (
-    print_ending,
-    print_failed_replicas,
-    print_fleet_started,
-    print_started,
-)
+from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_started, started
 from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.failed_replicas import (
     ID_PREFIX,
@@ -268,10 +263,7 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
             if approver and not (approver.has_answered or for_a_person):
                 await _withdraw(run)
             raise
-    if is_fleet:
-        print_fleet_started(run.id, as_json=show.as_json)
-    else:
-        print_started(run, as_json=show.as_json)
+    print_started(run, as_json=show.as_json)
     return Exit.OK
 
 
@@ -359,7 +351,7 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
         option, hint = (
             (["--confirm", "NAME"], ", with the StatefulSet's NAME") if is_recovery else (["--yes"], "")
         )
-        again = f"{invocation.program()} {shlex.join([*invocation.words(), *option])}"
+        again = f"{invocation.current.program} {shlex.join([*invocation.current.words, *option])}"
         new_console(stderr=True).print(rich.text.Text(f"to approve without a terminal{hint}:\n  {again}"))
     return code
 
@@ -432,11 +424,6 @@ async def report(run: Run, request: Request, ending: replacements.Ending, show: 
             "recover" if isinstance(request, RecoveryRequest) else "start",
         )
     return report_ending(ending)
-
-
-def started(run: Run) -> str:
-    """The first line of a run's progress."""
-    return f"started {run.id} (run {run.run_id})" if run.run_id else f"started {run.id}"
 
 
 def _workflow_id(request: Request) -> str:

@@ -8,10 +8,10 @@ from temporalio.client import WorkflowExecutionStatus
 
 from replace_etcd.cli import attend, completion, connection, options
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
-from replace_etcd.cli.follow import follow_to_exit_code, report_ending
+from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.render import json_output
-from replace_etcd.cli.render.progress import Narrator
-from replace_etcd.cli.render.replacements import print_status
+from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.render.replacements import print_ending, print_status
 from replace_etcd.cli.render.text import new_console
 from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import replacements
@@ -37,9 +37,13 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
         narrator = Narrator(new_console(stderr=as_json), began=described.start_time)
-        return await follow_to_exit_code(
-            run, narrator, as_json=as_json, workflow_type=described.workflow_type
-        )
+        with ProgressView(narrator, workflow_id=run.id, workflow_type=described.workflow_type) as view:
+            ending = await follow(run, view)
+    if as_json:
+        json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))
+    else:
+        print_ending(narrator.console, ending)
+    return report_ending(ending)
 
 
 @options.with_temporal_options

@@ -6,22 +6,15 @@ import json
 from dataclasses import asdict
 from typing import Any
 
-from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
+from temporalio.client import Client, WorkflowExecution
 
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.plan import Check
 from replace_etcd.runs.view import RunView
-from replace_etcd.temporal.replacements import Ending
-from replace_etcd.temporal.search_attributes import (
-    FAILED_REPLICA,
-    INCIDENT,
-    OUTCOME,
-    PHASE,
-    USER_CLUSTER,
-)
+from replace_etcd.temporal.replacements import Ending, outcome_of
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
 
-TERMINATED = (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
 REPLICA_FIELDS = {
     *("user_cluster", "stateful_set", "replica", "node", "stage", "outcome", "reason"),
     *("workflow_id", "run_id", "started_at", "ended_at"),
@@ -77,7 +70,7 @@ def listed_run(run: WorkflowExecution, requested_by: str) -> dict[str, Any]:
         "incident": attributes.get(INCIDENT),
         "requested_by": requested_by,
         "phase": attributes.get(PHASE),
-        "outcome": "interrupted" if run.status in TERMINATED else attributes.get(OUTCOME),
+        "outcome": outcome_of(run),
         "started_at": run.start_time.isoformat(),
         "closed_at": run.close_time.isoformat() if run.close_time else None,
     }

@@ -26,8 +26,6 @@ from replace_etcd.models.result import Overview, Progress
 
 COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "bold red"}
 WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
-FLAGS_BEFORE_COMMAND = ("--local", "-A", "--all-namespaces")
-"""Every other option that may stand before the command takes a value."""
 ROWS_FOR_FINDINGS = 16
 """Of a screen of 24 rows, what the count, the next commands and the prompt leave for warnings and refusals."""
 
@@ -125,27 +123,27 @@ def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> N
         shortened.append(Check.of(each.name, each.verdict, text))
     print_findings(console, shortened)
     worst = _worst_last(findings)[-1].name.partition(",")[0]
-    option = " --new-volume" if "--new-volume" in invocation.words() else ""
+    option = " --new-volume" if "--new-volume" in invocation.current.words else ""
     print_text(console, f"for the details of a replica: replace-etcd plan --user-cluster {worst}{option}")
 
 
 def print_next_start(console: Console, checks: Sequence[Check] = (), command: str = "start") -> None:
     """Print the command for the plan just shown, and also with `--drain replica` if a check recommends it."""
-    words = [command, *_options_of_plan(invocation.words())]
+    words = [command, *_options_of_plan(invocation.current.words)]
     commands = {"carry it out with:": words}
     if any(REPLICA_RECOMMENDED in check.evidence for check in checks):
         commands["or, so that no other pod is moved:"] = [*_without_drain(words), "--drain", "replica"]
     for sentence, arguments in commands.items():
         print_line(console, sentence)
         # Not through `as_typed`: the words have the options that select the cluster already.
-        console.print(Text(f"  {invocation.program()} {shlex.join(arguments)}", "bold"), soft_wrap=True)
+        console.print(Text(f"  {invocation.current.program} {shlex.join(arguments)}", "bold"), soft_wrap=True)
 
 
 def _options_of_plan(typed: list[str]) -> list[str]:
     """The typed arguments without the command and `--dry-run`; `start` accepts all options of `plan`."""
     at = 0
     while at < len(typed) and typed[at].startswith("-"):
-        at += 1 if "=" in typed[at] or typed[at] in FLAGS_BEFORE_COMMAND else 2
+        at += 1 if "=" in typed[at] or typed[at] in invocation.LEADING_FLAGS else 2
     return [word for word in [*typed[:at], *typed[at + 1 :]] if word != "--dry-run"]
 
 

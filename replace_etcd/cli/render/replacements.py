@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
-from replace_etcd.cli.render.json_output import TERMINATED, print_json
+from replace_etcd.cli.render.json_output import print_json
 from replace_etcd.cli.render.plan import (
     print_changes,
     print_findings_of_replicas,
@@ -28,8 +28,8 @@ from replace_etcd.models.result import Outcome, ReplacementResult, Step, one_lin
 from replace_etcd.runs.answers import user_cluster_of
 from replace_etcd.runs.view import RunView
 from replace_etcd.runs.web_ui import refusal
-from replace_etcd.temporal.replacements import Ending, Handle
-from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, OUTCOME, PHASE, USER_CLUSTER
+from replace_etcd.temporal.replacements import Ending, Handle, outcome_of
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
 
 NOT_WRAPPED = 300
 """The console width for output to a file or a pipe: wide enough to keep each row of a table on one line."""
@@ -62,10 +62,7 @@ def print_list(console: Console, runs: Sequence[WorkflowExecution], *, filtered:
 
 
 def _state(run: WorkflowExecution) -> str:
-    attributes = run.typed_search_attributes
-    if run.status in TERMINATED:
-        return Outcome.INTERRUPTED.value
-    state = attributes.get(OUTCOME) or attributes.get(PHASE) or "not started"
+    state = outcome_of(run) or run.typed_search_attributes.get(PHASE) or "not started"
     return f"{state} (running)" if run.close_time is None else state
 
 
@@ -140,26 +137,21 @@ def _recovered(result: ReplacementResult) -> str:
     )
 
 
+def started(run: Handle) -> str:
+    """The first line about a new run. The run of a whole node has no fixed run id."""
+    return f"started {run.id} (run {run.run_id})" if run.run_id else f"started {run.id}"
+
+
 def print_started(run: Handle, *, as_json: bool) -> None:
     """Print the ids of a run that was started without `--watch`."""
     if as_json:
-        print_json({"workflow_id": run.id, "run_id": run.run_id})
+        print_json({"workflow_id": run.id} | ({"run_id": run.run_id} if run.run_id else {}))
         return
-    console = new_console()
-    console.print(f"started {run.id} (run {run.run_id})", markup=False)
+    console, of_many = new_console(), "; it waits for approval once the plans are made"
+    console.print(started(run) + ("" if run.run_id else of_many), markup=False)
     if run.id.startswith(RECOVERY_PREFIX):
         print_line(console, "it waits for approval once its plan is made")
     print_text(console, f"follow it with: replace-etcd watch {user_cluster_of(run.id)}")
-
-
-def print_fleet_started(workflow_id: str, *, as_json: bool) -> None:
-    """Print the workflow id of a run of `--all-failed` or `--node` that was started without `--watch`."""
-    if as_json:
-        print_json({"workflow_id": workflow_id})
-        return
-    console = new_console()
-    console.print(f"started {workflow_id}; it waits for approval once the plans are made", markup=False)
-    print_text(console, f"follow it with: replace-etcd watch {workflow_id}")
 
 
 def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> None:

@@ -58,7 +58,7 @@ def recorders():
         with mock.patch.object(common_options, "with_common_options", with_recorder):
             return build(_LazyCommands(), name)
 
-    return seen, lambda _, name: recorder(name, invocation.program())
+    return seen, lambda _, name: recorder(name, invocation.current.program)
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import typer
 
 from replace_etcd.cli import options
 from replace_etcd.cli.commands.lab import require_lab
-from replace_etcd.cli.exits import run_command
+from replace_etcd.cli.exits import async_command
 
 Replica = Annotated[
     str | None,
@@ -36,7 +36,8 @@ JsonFile = Annotated[
 ]
 
 
-def demo(
+@async_command(on_interrupt="interrupted; stopping everything")
+async def demo(
     *,
     replica: Replica = None,
     fault: Fault = None,
@@ -49,7 +50,7 @@ def demo(
     drain: options.Drain = None,
     keep: Keep = False,
     json_file: JsonFile = None,
-) -> None:
+) -> int:
     """Destroy an etcd member of a lab and replace it, while a client keeps writing.
 
     Starts a Temporal server, an admin cluster with three nodes and a real
@@ -60,9 +61,10 @@ def demo(
     healthy member restarted, and everything is as it was before.
     """
     require_lab()
-    from replace_etcd.cli.commands.demo import programs, run  # noqa: PLC0415 - they import the lab
+    from lab.binaries import default_control_plane  # noqa: PLC0415 - only now importable
+    from replace_etcd.cli.commands.demo import run  # noqa: PLC0415 - it imports the lab
 
-    lab = options.LabChoice(etcd, programs.control_plane(kubernetes), database_size, pod_management, shape)
+    lab = options.LabChoice(etcd, kubernetes or default_control_plane(), database_size, pod_management, shape)
     usual: options.FaultName = "hang" if shape == "bitnami" else "corrupt-wal"
     chosen = run.DemoOptions(
         replica,
@@ -74,4 +76,4 @@ def demo(
         default_control_plane=kubernetes is None,
         json_file=json_file,
     )
-    run_command(run.run_demo(chosen), on_interrupt="interrupted; stopping everything")
+    return await run.run_demo(chosen)

@@ -9,6 +9,8 @@ from pydantic import BaseModel, ConfigDict
 from lab.models import LabReport
 from replace_etcd.models.result import Outcome, Step
 
+IN_FLIGHT = 1
+"""The lab has one writer, and a follower learns of a commit only with the leader's next message."""
 VOTERS = 3
 
 
@@ -96,6 +98,21 @@ def failures(outcome: Outcome | None, lab: LabReport) -> list[str]:
         (outcome is Outcome.REPLACED, f"the outcome is {result}, not replaced"),
         *_checks_of_etcd(lab),
         *_checks_of_objects(lab),
+    )
+    return [sentence for passed, sentence in checks if not passed]
+
+
+def failures_of_recovery(outcome: Outcome | None, lab: LabReport) -> list[str]:
+    """A message for each failed check of a recovery."""
+    lost, unread = lab.judgement.lost_writes, lab.judgement.unread_members
+    checks = (
+        (
+            outcome is Outcome.RECOVERED,
+            f"the outcome is {outcome.value if outcome else 'unknown'}, not recovered",
+        ),
+        (lost <= IN_FLIGHT, f"{lost} acknowledged writes are lost"),
+        (not unread, f"the writes could not be read back from {', '.join(unread)}"),
+        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
     )
     return [sentence for passed, sentence in checks if not passed]
 

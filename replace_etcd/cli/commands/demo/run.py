@@ -1,4 +1,4 @@
-"""Runs the demo: write to etcd, destroy a member, replace it, and check the result."""
+"""Runs the demo: write to etcd, destroy a member or the quorum, replace or recover, and check the result."""
 
 from __future__ import annotations
 
@@ -18,19 +18,23 @@ from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
-from replace_etcd.cli.commands.demo import programs, quorum, report
-from replace_etcd.cli.commands.demo.system import DemoSystem, running_system
-from replace_etcd.cli.commands.demo.worker import audit_url
+from replace_etcd.cli.commands.demo import report
+from replace_etcd.cli.commands.demo.system import DemoSystem, audit_url, describe_programs, running_system
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
 from replace_etcd.cli.exits import CliError, Exit, exit_code
-from replace_etcd.cli.follow import follow
+from replace_etcd.cli.follow import OnProgress, follow
 from replace_etcd.cli.options import DemoFaultName, DrainModeName, FaultName, LabChoice, PdbModeName
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.text import new_console
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
+from replace_etcd.models.result import Progress
+from replace_etcd.runs.answers import APPROVAL
 from replace_etcd.runtime.waiting import waiting_for_a_person
 from replace_etcd.temporal import replacements
 
+NAME = "replace-etcd demo"
+REPLACED = "Replaced; no write lost, no healthy member restarted, everything as before."
+RECOVERED = "Recovered; three voters have the survivor's data, and the old data is kept."
 LEADER = "leader"
 
 
@@ -63,7 +67,7 @@ async def run_demo(options: DemoOptions) -> int:
         connection.expected_errors(),
         running_system(lab, task_queue, narrator, keeps_snapshots=options.fault == "quorum") as system,
     ):
-        for line in await programs.describe(lab, await system.lab.status()):
+        for line in await describe_programs(lab, await system.lab.status()):
             narrator.say(line)
         if options.fault == "quorum":
             facts = facts_of(lab)
@@ -71,7 +75,7 @@ async def run_demo(options: DemoOptions) -> int:
             second = next(pod for pod in facts.replicas(lab.members) if pod != failed)
             await system.lab.destroy(second, "corrupt-db")
             narrator.say(f"{second} is destroyed, too: corrupt-db. The quorum is lost")
-            code = await quorum.recover(facts.stateful_set, system, narrator, options.json_file)
+            code = await _recover(facts.stateful_set, options, system, narrator)
         else:
             failed = await _destroy(replica, options.fault, system, narrator)
             code = await _replace(failed, options, system, narrator)
@@ -108,7 +112,7 @@ async def _destroy(replica: str, fault: FaultName, system: DemoSystem, narrator:
 
 async def _replace(failed: str, options: DemoOptions, system: DemoSystem, narrator: Narrator) -> int:
     request = requests.build_request(
-        {"requested_by": "replace-etcd demo", "reason": f"demo: {options.fault}"},
+        {"requested_by": NAME, "reason": f"demo: {options.fault}"},
         {
             "user_cluster": USER_CLUSTER,
             "failed_replica": failed,
@@ -116,47 +120,77 @@ async def _replace(failed: str, options: DemoOptions, system: DemoSystem, narrat
             "drain": options.drain,
         },
     )
-    run, ending = await _run(request, system, narrator)
+    run = await _start(request, system, narrator)
+    return judge(*await _follow(run, options, system, narrator), narrator.console)
+
+
+async def _recover(stateful_set: str, options: DemoOptions, system: DemoSystem, narrator: Narrator) -> int:
+    request = RecoveryRequest(user_cluster=USER_CLUSTER, requested_by=NAME, reason="demo: quorum")
+    run = await _start(request, system, narrator)
+
+    async def approve(progress: Progress, view: ProgressView) -> None:
+        if progress.waiting_for == APPROVAL:
+            view.say(f"approving; a person would type {stateful_set}")
+            await run.execute_update("approve", RecoveryApproval(approver=NAME, confirm=stateful_set))
+
+    return judge(*await _follow(run, options, system, narrator, approve), narrator.console, is_recovery=True)
+
+
+async def _start(
+    request: replacements.Request, system: DemoSystem, narrator: Narrator
+) -> replacements.Handle:
+    wanted_id = replacements.workflow_id(request, connection.settings().admin_cluster)
+    run = await replacements.start(system.client, request, system.task_queue, wanted_id=wanted_id)
+    page = f"namespaces/{system.client.namespace}/workflows/{run.id}/{run.run_id}/history"
+    narrator.say(f"started {run.id}: {system.temporal.ui}/{page}")
+    return run
+
+
+async def _follow(
+    run: replacements.Handle,
+    options: DemoOptions,
+    system: DemoSystem,
+    narrator: Narrator,
+    on_progress: OnProgress | None = None,
+) -> tuple[replacements.Ending, report.DemoReport, LabReport]:
+    """Follow the run to its end, stop the writes, and make the report."""
+    with ProgressView(narrator, workflow_id=run.id) as view:
+        ending = await system.while_worker_lives(follow(run, view, on_progress))
     await system.lab.stop_traffic()
-    described = await run.describe()
-    lab = await system.lab.report()
-    closed = described.close_time or described.start_time
+    described, lab = await run.describe(), await system.lab.report()
     written = report.build(
         outcome=ending.outcome,
         workflow_id=run.id,
         run_id=described.run_id,
-        seconds=(closed - described.start_time).total_seconds(),
+        seconds=((described.close_time or described.start_time) - described.start_time).total_seconds(),
         steps=ending.result.steps if ending.result else [],
         lab=lab,
     )
     if options.json_file is not None:
         options.json_file.write_text(written.model_dump_json(indent=2) + "\n")
-    return judge(ending, written, lab, narrator.console)
+    return ending, written, lab
 
 
-async def _run(
-    request: ReplacementRequest, system: DemoSystem, narrator: Narrator
-) -> tuple[replacements.Handle, replacements.Ending]:
-    wanted_id = connection.workflow_id_of(request.user_cluster)
-    run = await replacements.start(system.client, request, system.task_queue, wanted_id=wanted_id)
-    page = f"namespaces/{system.client.namespace}/workflows/{run.id}/{run.run_id}/history"
-    narrator.say(f"started {run.id}: {system.temporal.ui}/{page}")
-    with ProgressView(narrator) as view:
-        return run, await system.while_worker_lives(follow(run, view))
-
-
-def judge(ending: replacements.Ending, written: report.DemoReport, lab: LabReport, console: Console) -> int:
+def judge(
+    ending: replacements.Ending,
+    written: report.DemoReport,
+    lab: LabReport,
+    console: Console,
+    *,
+    is_recovery: bool = False,
+) -> int:
     """Print the report and every failed check; return the exit code."""
     console.print()
     for name, value in report.lines(written, lab):
-        console.print(f"  {name:<20} {value}", markup=False, soft_wrap=True)
+        if not is_recovery or name in ("outcome", "writes", "members"):
+            console.print(f"  {name:<20} {value}", markup=False, soft_wrap=True)
     console.print()
-    failures = report.failures(ending.outcome, lab)
-    for sentence in [*([ending.reason] if ending.reason else []), *failures]:
+    failures = (report.failures_of_recovery if is_recovery else report.failures)(ending.outcome, lab)
+    for sentence in filter(None, [ending.reason, *failures]):
         console.print(f"[red]failed:[/] {escape(sentence)}", soft_wrap=True)
     if failures:
         return exit_code(ending) or Exit.FAILED
-    console.print("[green]Replaced; no write lost, no healthy member restarted, everything as before.[/]")
+    console.print(f"[green]{RECOVERED if is_recovery else REPLACED}[/]", soft_wrap=True)
     return Exit.OK
 
 

@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import sys
 import tempfile
 from collections.abc import AsyncIterator, Awaitable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from temporalio.client import Client
 
+from lab import binaries
 from lab.client import LabClient
+from lab.models import LabStatus
 from lab.options import LabOptions
 from lab.processes import Component
 from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
-from replace_etcd.cli.commands.demo.worker import worker_process
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.cli.render.progress import Narrator
+from replace_etcd.runtime.gather import first_of, gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption, data_converter
 
@@ -54,17 +59,13 @@ class DemoSystem:
 
     async def while_worker_lives(self, work: Awaitable[T]) -> T:
         """Await `work`, which needs the worker; if the worker exits first, fail with the last lines of its log."""
-        task = asyncio.ensure_future(work)
-        ended = asyncio.ensure_future(self.worker.wait())
-        try:
-            await asyncio.wait({task, ended}, return_when=asyncio.FIRST_COMPLETED)
-            if task.done():
-                return task.result()
+
+        async def fail_after_exit() -> None:
+            await self.worker.wait()
             raise CliError(f"the worker has ended; {self._end_of_log()}", Exit.FAILED)
-        finally:
-            task.cancel()
-            ended.cancel()
-            await asyncio.wait({task, ended})
+
+        result: T = await first_of(work, fail_after_exit())
+        return result
 
     def _end_of_log(self) -> str:
         return f"its log ends with:\n{self.worker.last_words(LOG_LINES)}"
@@ -78,10 +79,9 @@ async def running_system(
     with tempfile.TemporaryDirectory(prefix="replace-etcd-demo-") as name:
         directory = Path(name)
         async with AsyncExitStack() as stack:
-            temporal, lab = await _enter_all(
-                stack,
-                _announced_temporal(directory, narrator),
-                running_lab(options, directory / "lab", progress=narrator.say),
+            temporal, lab = await gather(
+                stack.enter_async_context(_announced_temporal(directory, narrator)),
+                stack.enter_async_context(running_lab(options, directory / "lab", progress=narrator.say)),
             )
             settings = {"snapshot_dir": directory} if keeps_snapshots else {}
             worker = worker_process(directory, temporal.address, lab.kubeconfig, task_queue, **settings)
@@ -93,6 +93,35 @@ async def running_system(
             yield DemoSystem(temporal, client, lab, worker, task_queue)
 
 
+def audit_url(directory: Path) -> str:
+    """The demo's own database, which keeps the demo out of the real audit."""
+    return f"sqlite:///{directory / 'audit.db'}"
+
+
+def worker_process(
+    directory: Path, temporal: str, kubeconfig: Path, task_queue: str, **settings: object
+) -> Component:
+    """Build the worker's process. It does not inherit the TEMPORAL_* variables, which may name another server."""
+    spec = find_spec("worker")
+    if spec is None or spec.origin is None:
+        raise CliError("worker.py is not installed; run the demo from a checkout with: make demo")
+    inherited = [name for name in os.environ if name.startswith("TEMPORAL_")]
+    command: list[str | Path] = ["env", *(word for name in inherited for word in ("-u", name))]
+    variables: dict[str, object] = {
+        "TEMPORAL_ADDRESS": temporal,
+        "TEMPORAL_CONFIG_FILE": os.devnull,
+        "KUBECONFIG": kubeconfig,
+        "REPLACE_ETCD_TASK_QUEUE": task_queue,
+        "REPLACE_ETCD_LOG_FORMAT": "json",
+        "REPLACE_ETCD_ENCRYPTION_KEYS_FILE": "",  # the demo's own client has no keys
+        "REPLACE_ETCD_AUDIT": audit_url(directory),
+        "TMPDIR": directory,  # the Kubernetes client keeps its keys in temporary files
+    }
+    variables |= {f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()}
+    command += [f"{name}={value}" for name, value in variables.items()]
+    return Component("worker", [*command, sys.executable, Path(spec.origin)], directory=directory)
+
+
 @asynccontextmanager
 async def _announced_temporal(directory: Path, narrator: Narrator) -> AsyncIterator[TemporalServer]:
     async with running_temporal(directory) as temporal:
@@ -100,13 +129,20 @@ async def _announced_temporal(directory: Path, narrator: Narrator) -> AsyncItera
         yield temporal
 
 
-async def _enter_all(stack: AsyncExitStack, *contexts: AbstractAsyncContextManager[Any]) -> list[Any]:
-    """Enter the context managers concurrently; if one of them fails, cancel the others and wait for them."""
-    tasks = [asyncio.create_task(stack.enter_async_context(context)) for context in contexts]
-    try:
-        return await asyncio.gather(*tasks)
-    except BaseException:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
-        raise
+async def describe_programs(options: LabOptions, status: LabStatus) -> list[str]:
+    """Return a line for each program of the running lab: its version and origin, or that it is simulated."""
+    temporal, etcd = binaries.temporal_program(), binaries.etcd_folder(options.etcd)
+    temporal_version = await asyncio.to_thread(binaries.temporal_version)
+    lines = [
+        f"real: etcd {status.etcd}, from {binaries.origin(etcd)}",
+        f"real: Temporal CLI {temporal_version}, from {binaries.origin(temporal)}",
+    ]
+    if options.kubernetes == "simulated":
+        return [*lines, "simulated: the Kubernetes control plane and the nodes"]
+    folder = binaries.control_plane_folder(options.assets)
+    names = ", ".join(binaries.CONTROL_PLANE_PROGRAMS)
+    return [
+        *lines,
+        f"real: Kubernetes {status.kubernetes} ({names}), from {binaries.origin(folder)}",
+        "simulated: the nodes, whose pods are processes in Linux namespaces",
+    ]
